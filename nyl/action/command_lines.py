@@ -23,11 +23,11 @@ class ReportFiles(Struct, frozen=True):
     summary: Path
 
     @classmethod
-    def within(cls, folder: Path) -> "ReportFiles":
+    def within(cls, folder: Path) -> ReportFiles:
         """Return the report paths in a dedicated directory."""
         return cls(folder / "report.json", folder / "report.md", folder / "summary.md")
 
-    def section(self, environment: str) -> "ReportFiles":
+    def section(self, environment: str) -> ReportFiles:
         """Return the files for one environment, in a step that plans several (the input `plan-stages`)."""
         return ReportFiles(*(section_file(path, environment) for path in (self.json, self.markdown, self.summary)))
 

@@ -6,7 +6,6 @@ interpolated into a script. All problems are reported together.
 
 from collections.abc import Callable, Mapping
 from enum import StrEnum
-from typing import TypeVar
 
 import msgspec
 from msgspec import Struct
@@ -19,8 +18,6 @@ from nyl.github.comments import LONGEST_KEY
 from nyl.report.approved_stops import ApprovedStops, unit_approvals
 
 PREFIX = "NYL_ACTION_"
-_Value = TypeVar("_Value")
-_Default = TypeVar("_Default")
 _SELECTION_OPTIONS = ("--unit", "--environment", "--selector", "--group", "-e", "-l", "-g")
 _COMMANDS_WITH_REASON = (Command.RECONCILE, Command.TEARDOWN, Command.ATTEST, Command.PROMOTE, Command.OPERATE)
 
@@ -101,16 +98,18 @@ class _Reader(Struct, frozen=True):
     def lines(self, name: str) -> tuple[str, ...]:
         return tuple(line.strip() for line in self.text(name).splitlines() if line.strip())
 
-    def flag(self, name: str, default: _Default) -> bool | _Default:
+    def flag[Default](self, name: str, default: Default) -> bool | Default:
         return self.value(name, lambda text: {"true": True, "false": False}[text.lower()], default, "true or false")
 
-    def value(self, name: str, parse: Callable[[str], _Value], default: _Default, expected: str) -> _Value | _Default:
+    def value[ValueT, Default](
+        self, name: str, parse: Callable[[str], ValueT], default: Default, expected: str
+    ) -> ValueT | Default:
         text = self.text(name)
         if not text:
             return default
         try:
             return parse(text)
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             self.problems.add(_invalid(f"The input {name} has the invalid value {text!r}.", f"set it to {expected}"))
             return default
 

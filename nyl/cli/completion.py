@@ -26,7 +26,7 @@ class _Bash(BashComplete):
 class _WholeWord(ShellComplete):
     """For shells that replace the whole word, so that a value must repeat its option."""
 
-    def get_completions(self, args: list[str], incomplete: str) -> "list[CompletionItem]":
+    def get_completions(self, args: list[str], incomplete: str) -> list[CompletionItem]:
         items = super().get_completions(args, incomplete)
         option = _OPTION_PREFIX.match(incomplete)
         if option is None:

@@ -26,7 +26,7 @@ command = LazyGroup(
 @click.argument("name")
 @label_option
 @output_option
-def environment_command(name: str, labels: tuple[Mapping[str, str], ...], output: str) -> "Exit":
+def environment_command(name: str, labels: tuple[Mapping[str, str], ...], output: str) -> Exit:
     """Declare environment NAME in a new file.
 
     Copies the selector and each value if there are several environments and all agree on it. Writes the other values
@@ -47,7 +47,7 @@ def environment_command(name: str, labels: tuple[Mapping[str, str], ...], output
 @single_option("--kind", metavar="KIND", default="Command", show_default=True, help="Only Command is supported.")
 @label_option
 @output_option
-def unit_command(name: str, kind: str, labels: tuple[Mapping[str, str], ...], output: str) -> "Exit":
+def unit_command(name: str, kind: str, labels: tuple[Mapping[str, str], ...], output: str) -> Exit:
     """Declare unit NAME in a new file.
 
     Fails if the project would become invalid.

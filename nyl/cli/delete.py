@@ -25,7 +25,7 @@ command = LazyGroup(
 @click.command("environment", epilog=examples("nyl delete environment staging"))
 @click.argument("name", shell_complete=environment_names)
 @output_option
-def environment_command(name: str, output: str) -> "Exit":
+def environment_command(name: str, output: str) -> Exit:
     """Remove environment NAME from the file that declares it.
 
     Its deployed units keep running, so first destroy them with `nyl state delete -e NAME --teardown`. Fails if the
@@ -43,7 +43,7 @@ def environment_command(name: str, output: str) -> "Exit":
 @click.command("unit", epilog=examples("nyl delete unit network"))
 @click.argument("name", shell_complete=unit_names)
 @output_option
-def unit_command(name: str, output: str) -> "Exit":
+def unit_command(name: str, output: str) -> Exit:
     """Remove unit NAME from the file that declares it.
 
     Fails if the project would become invalid.

@@ -60,7 +60,7 @@ def command(
     applications: BinaryIO | None = None,
     target: str | None = None,
     offline: bool = False,
-) -> "Exit":
+) -> Exit:
     """Generate units for the Terraform and OpenTofu root modules under DIR, and Releases for its Argo CD Applications.
 
     DIR defaults to the current directory. Modules that already have a unit are skipped, except that a generated
@@ -89,7 +89,7 @@ def command(
     return emit(report, Form(output), as_text=lambda report: discovery_text(report, _units_text))
 
 
-def _open_project(directory: Path) -> "Workspace":
+def _open_project(directory: Path) -> Workspace:
     """Open the project that contains `directory`, or else the project that contains the current directory.
 
     If the repository has no nyl.toml yet, return a project with default settings.
@@ -111,7 +111,7 @@ def _open_project(directory: Path) -> "Workspace":
     return Workspace.open(start, process.environ, process.clock, listener=lambda _event: None)
 
 
-def _units_text(report: "Report") -> str:
+def _units_text(report: Report) -> str:
     """Summarize the generated units. If no file was written, also show the units' YAML."""
     from nyl.core.manual import MAKEFILES  # a link to a section of the manual
     from nyl.core.text import counted

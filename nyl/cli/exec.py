@@ -47,10 +47,10 @@ def command(
     unit: str,
     reason: str | None,
     wait_lease: timedelta | None,
-    author: "Identity | None",
+    author: Identity | None,
     arguments: tuple[str, ...],
     source: str | None = None,
-) -> "Exit":
+) -> Exit:
     """Run a held unit's CLI, such as terraform, against its recorded configuration.
 
     A command that changes the state is a repair: after `nyl resume`, the unit's next execution requires approval with a
@@ -87,7 +87,7 @@ def command(
 @local_option
 @output_option
 @click.argument("lock_id", type=text_value)
-def force_unlock_command(environment: str, unit: str, output: str, lock_id: str) -> "Exit":
+def force_unlock_command(environment: str, unit: str, output: str, lock_id: str) -> Exit:
     """Remove a stale lock from a unit's Terraform state.
 
     LOCK_ID is in the error of the run that found the state locked. First make sure that the lock's holder has stopped,

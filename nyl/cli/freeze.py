@@ -25,7 +25,7 @@ _LONGEST_DURATION = timedelta(days=36_500)
 """A longer one could end after the year 9999, which the state cannot store."""
 
 
-def _end_value(text: str) -> "Instant | timedelta":
+def _end_value(text: str) -> Instant | timedelta:
     from nyl.core.clock import Instant, parse_duration
 
     try:
@@ -35,7 +35,7 @@ def _end_value(text: str) -> "Instant | timedelta":
         # A laptop and a runner would read a time without a zone differently.
         if moment.tzinfo is not None:
             return Instant.parse(moment.astimezone(UTC).isoformat())
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         pass
     raise click.BadParameter(f"{text!r} is not a duration such as 3d, or a time with its zone: 2027-01-08T09:00+01:00.")
 
@@ -55,11 +55,11 @@ def _end_value(text: str) -> "Instant | timedelta":
 def command(
     environment: str,
     reason: str,
-    until: "Instant | timedelta | None",
+    until: Instant | timedelta | None,
     wait_lease: timedelta | None,
-    author: "Identity | None",
+    author: Identity | None,
     output: str,
-) -> "Exit":
+) -> Exit:
     """Stop an environment's deployments and promotions until a given time or `nyl unfreeze`.
 
     For an urgent change, pass --ignore-freeze and --reason to `nyl reconcile` or `nyl promote`. `nyl rollback`,
@@ -87,8 +87,8 @@ def command(
 @author_option
 @output_option
 def unfreeze_command(
-    environment: str, reason: str | None, wait_lease: timedelta | None, author: "Identity | None", output: str
-) -> "Exit":
+    environment: str, reason: str | None, wait_lease: timedelta | None, author: Identity | None, output: str
+) -> Exit:
     """End an environment's freeze. The next reconcile deploys the changes that have waited.
 
     A unit's hold remains until `nyl resume --unit`, and a rollback's pause until `nyl reconcile --end-rollback`.

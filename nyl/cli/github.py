@@ -22,7 +22,7 @@ command = LazyGroup(
 @single_option("--repository", metavar="OWNER/NAME", help="The repository.  [default: the project's remote]")
 @single_option("--server-url", metavar="URL", help="The GitHub server.  [default: the runner's, else github.com]")
 @output_option
-def check_command(repository: str | None, server_url: str | None, output: str) -> "Exit":
+def check_command(repository: str | None, server_url: str | None, output: str) -> Exit:
     """Check the environments, reviewers, branch limits, required check and state branch rules on GitHub.
 
     Requires GITHUB_TOKEN or GH_TOKEN, and changes nothing. Exits 2 if a setting must be changed, or 1 if one could not

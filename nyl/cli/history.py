@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 )
 @local_option
 @output_option
-def command(environment: str, unit: str | None, limit: int | None, output: str) -> "Exit":
+def command(environment: str, unit: str | None, limit: int | None, output: str) -> Exit:
     """List an environment's state changes with their approvers and reasons, newest first.
 
     SOURCE is the commit to roll back to. Piped and JSON output also list the commit of nyl's state, for

@@ -36,9 +36,9 @@ def command(
     units: tuple[str, ...],
     reason: str,
     wait_lease: timedelta | None,
-    author: "Identity | None",
+    author: Identity | None,
     output: str,
-) -> "Exit":
+) -> Exit:
     """Prevent runs from changing units until `nyl resume`. Their resources are not affected.
 
     If a run is in progress, it is notified, does not start the held units, and records the hold with its results.
@@ -77,9 +77,9 @@ def resume_command(
     units: tuple[str, ...],
     reason: str,
     wait_lease: timedelta | None,
-    author: "Identity | None",
+    author: Identity | None,
     output: str,
-) -> "Exit":
+) -> Exit:
     """Remove holds from units. The next reconcile or teardown performs their pending work.
 
     The units that one `nyl rollback --unit` holds are resumed together.

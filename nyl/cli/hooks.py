@@ -117,7 +117,7 @@ def _report_hooks(verb: str, output: str, act: Callable[[Repository], Mapping[st
     return emit(report, Form(output))
 
 
-def _installed_text(report: "Report") -> str:
+def _installed_text(report: Report) -> str:
     from nyl.git.client_hooks.installation import HookState
     from nyl.report.terminal import wrapped
 
@@ -136,7 +136,7 @@ def _installed_text(report: "Report") -> str:
     return "".join(f"{row}\n" for sentence in sentences for row in wrapped(sentence))
 
 
-def _state_of(status: "HookStatus") -> dict[str, str]:
+def _state_of(status: HookStatus) -> dict[str, str]:
     """Return the report's details. `before` is the user's previous hook, and `misplaced` is a copy that Git ignores."""
     fields = {"state": status.state.value, "hook": status.hook, "before": status.before, "misplaced": status.misplaced}
     return {name: str(value) for name, value in fields.items() if value is not None}
@@ -149,7 +149,7 @@ def _standard_input() -> bytes:
         return stream.read()
 
 
-def _refs_for_empty_input() -> "tuple[PushedRef, ...]":
+def _refs_for_empty_input() -> tuple[PushedRef, ...]:
     """Return the refs to check when stdin lists none.
 
     nyl's own hook script always forwards Git's list of refs, so with that script there is nothing to push. Otherwise, a

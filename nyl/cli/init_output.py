@@ -29,9 +29,7 @@ _SEPARATE_PLANS_NOTE = (
 _STAGES_NOTE = "Added `stages` under [github] in nyl.toml, so that production is deployed last."
 
 
-def init_details(
-    initialized: "Initialized", workflows: "PlacedWorkflows | None", hook: Path | None
-) -> dict[str, object]:
+def init_details(initialized: Initialized, workflows: PlacedWorkflows | None, hook: Path | None) -> dict[str, object]:
     """Return the details of the JSON report."""
     from nyl.report.listings import plain_data
 
@@ -46,9 +44,9 @@ def init_details(
 
 def init_text(
     folder: Path,
-    initialized: "Initialized",
-    editors: "EditorFiles | None",
-    workflows: "PlacedWorkflows | None",
+    initialized: Initialized,
+    editors: EditorFiles | None,
+    workflows: PlacedWorkflows | None,
     hook: Path | None,
 ) -> str:
     """List the written files and the next steps. `folder` is the directory as the user typed it."""
@@ -80,7 +78,7 @@ def init_text(
     return "".join(f"{line}\n" for line in wrapped_lines)
 
 
-def _github_details(workflows: "PlacedWorkflows") -> dict[str, object]:
+def _github_details(workflows: PlacedWorkflows) -> dict[str, object]:
     return {
         "workflows": {"branch": workflows.branch, "written": list(workflows.written), "left": list(workflows.left)},
         "action": {"uses": workflows.action, "written": list(workflows.action_files)},
@@ -88,7 +86,7 @@ def _github_details(workflows: "PlacedWorkflows") -> dict[str, object]:
     }
 
 
-def _workflow_lines(workflows: "PlacedWorkflows") -> Iterator[str]:
+def _workflow_lines(workflows: PlacedWorkflows) -> Iterator[str]:
     from nyl.action.setup.workflows import tool_notes
 
     skipped = workflows.left
@@ -117,7 +115,7 @@ def _workflow_lines(workflows: "PlacedWorkflows") -> Iterator[str]:
         yield from _WHEEL_NOTE
 
 
-def _triggers(workflows: "PlacedWorkflows") -> str:
+def _triggers(workflows: PlacedWorkflows) -> str:
     if not workflows.has_enabled_unit:
         return "They have no unit to plan yet."
     if workflows.deploys:
@@ -156,7 +154,7 @@ def _listed(heading: str, names: tuple[str, ...]) -> list[str]:
     return [heading, *(f"  {name}" for name in names)] if names else []
 
 
-def _next_steps(folder: Path, initialized: "Initialized", workflows: "PlacedWorkflows | None") -> Iterator[str]:
+def _next_steps(folder: Path, initialized: Initialized, workflows: PlacedWorkflows | None) -> Iterator[str]:
     """Yield the commands that the user should run next, with manual steps as shell comments."""
     from nyl.project.scaffold.installed_tools import SETUP_ACTION
     from nyl.project.scaffold.workflow_templates import RECONCILE_WORKFLOW
@@ -198,7 +196,7 @@ def _first_declarations(*, has_workflows: bool) -> Iterator[str]:
         yield "  nyl update github"
 
 
-def _commit_command(initialized: "Initialized", *, has_workflows: bool) -> str:
+def _commit_command(initialized: Initialized, *, has_workflows: bool) -> str:
     outside_project = [
         name for name in initialized.written if name.startswith("..") and name not in initialized.ignored
     ]
@@ -209,7 +207,7 @@ def _commit_command(initialized: "Initialized", *, has_workflows: bool) -> str:
     return f"  git add {' '.join(paths)} && git commit -m '{message}'"
 
 
-def _first_run(initialized: "Initialized", workflows: "PlacedWorkflows | None") -> list[str]:
+def _first_run(initialized: Initialized, workflows: PlacedWorkflows | None) -> list[str]:
     """Return the steps that follow the commit of a new project."""
     if workflows and not workflows.deploys:
         return []

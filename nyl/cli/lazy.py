@@ -117,7 +117,7 @@ class LazyGroup(click.Group):
             with formatter.section(section):
                 formatter.write_dl([(name.ljust(width), entry.summary) for name, entry in entries])
 
-    def shell_complete(self, ctx: click.Context, incomplete: str) -> "list[CompletionItem]":
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Complete a command or option name."""
         from click.shell_completion import CompletionItem
 

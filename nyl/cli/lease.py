@@ -34,7 +34,7 @@ command = LazyGroup(
 @optional_environment_option
 @local_option
 @output_option
-def show_command(environment: str, output: str) -> "Exit":
+def show_command(environment: str, output: str) -> Exit:
     """Show an environment's lease, unfinished runs, evidence refs and unrecorded lease breaks.
 
     This command is read-only and works even if the state is unreadable.
@@ -61,9 +61,7 @@ def show_command(environment: str, output: str) -> "Exit":
 @author_option
 @local_option
 @output_option
-def break_command(
-    environment: str, reason: str, author: "Identity | None", output: str, run: str | None = None
-) -> "Exit":
+def break_command(environment: str, reason: str, author: Identity | None, output: str, run: str | None = None) -> Exit:
     """Break the lease of a run that has stopped, without waiting for it to expire.
 
     State writes are blocked until the next reconcile, teardown or `nyl recover -e ENV` imports the run's results. If

@@ -22,7 +22,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     return run_command_line(sys.argv[1:] if arguments is None else arguments)
 
 
-def run_command_line(arguments: Sequence[str], step: "StepContext | None" = None) -> int:
+def run_command_line(arguments: Sequence[str], step: StepContext | None = None) -> int:
     """Run a command line like `main`. The GitHub Action passes `step`."""
     try:
         return _run(list(arguments), step)
@@ -49,7 +49,7 @@ def _ensure_utf8() -> None:
         os.execv(sys.executable, [sys.executable, "-X", "utf8", *sys.orig_argv[1:]])
 
 
-def _run(words: list[str], step: "StepContext | None" = None) -> int:
+def _run(words: list[str], step: StepContext | None = None) -> int:
     # Import inside the try block so that an interrupt during startup is reported.
     try:
         from nyl.cli.signals import interrupting_signals
@@ -62,7 +62,7 @@ def _run(words: list[str], step: "StepContext | None" = None) -> int:
         return _fail(error, words)
 
 
-def _command(words: list[str], step: "StepContext | None") -> int:
+def _command(words: list[str], step: StepContext | None) -> int:
     _prepare_process()  # before the imports, which would otherwise trigger several garbage collections
     from nyl.cli.root import root
     from nyl.cli.signals import ignore_signals
@@ -119,7 +119,7 @@ def _fail(error: BaseException, words: list[str]) -> int:
     return int(emit(report, Form.JSON if wants_json(words) else Form.TEXT, _report_files(words)))
 
 
-def _report_files(words: list[str]) -> "list[Target]":
+def _report_files(words: list[str]) -> list[Target]:
     """Return the valid `--report` files, even if the rest of the command line is invalid. Only `status` has HTML."""
     from contextlib import suppress
 

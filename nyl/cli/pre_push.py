@@ -74,7 +74,7 @@ def _show_plan(around: Surroundings, root: Path, checked: CheckedProject, remote
     return Exit.ERROR
 
 
-def _validate(process: Surroundings, folder: Path) -> "Report":
+def _validate(process: Surroundings, folder: Path) -> Report:
     from nyl.engine.commands.project.validate import validate
     from nyl.engine.model.requests import Selection, ValidateRequest
     from nyl.engine.model.results import Report, ReportKind

@@ -55,12 +55,12 @@ def up_command(
     template: str | None,
     concurrency: int | None,
     fail_fast: bool,
-    approval: "ApprovalChoice",
-    author: "Identity | None",
+    approval: ApprovalChoice,
+    author: Identity | None,
     wait_lease: timedelta | None,
     unit_log_dir: Path | None,
-    view: "View",
-) -> "Exit":
+    view: View,
+) -> Exit:
     """Create or update the preview NAME from HEAD, and renew its expiry.
 
     Failed and uncertain units run again, and removed units are torn down.
@@ -93,7 +93,7 @@ def up_command(
 @wait_lease_option
 @unit_log_dir_option
 @online_view_options
-def down_command(name: str, view: "View", **options: Any) -> "Exit":
+def down_command(name: str, view: View, **options: Any) -> Exit:
     """Tear down the units of the preview NAME, and delete its state.
 
     Approvals, holds, policies and `deletionPolicy: Retain` do not apply. If a teardown fails, the preview expires, so
@@ -118,7 +118,7 @@ def down_command(name: str, view: "View", **options: Any) -> "Exit":
 @author_option
 @unit_log_dir_option
 @online_view_options
-def prune_command(view: "View", **options: Any) -> "Exit":
+def prune_command(view: View, **options: Any) -> Exit:
     """Remove the expired previews, except those whose lease is held.
 
     Continues after a failure, and exits with the most severe code of `nyl preview down`.

@@ -71,12 +71,12 @@ def command(
     accept: str | None,
     reason: str | None,
     wait_lease: timedelta | None,
-    author: "Identity | None",
+    author: Identity | None,
     output: str,
     abandon_teardown: bool = False,
     from_file: Path | None = None,
     unchanged: bool = False,
-) -> "Exit":
+) -> Exit:
     """Recover interrupted runs, or resolve failed and uncertain units.
 
     Without --unit, imports the results of runs that were killed, were cancelled, could not push or had their lease

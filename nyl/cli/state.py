@@ -61,8 +61,8 @@ command = LazyGroup(
 @local_option
 @output_option
 def init_command(
-    selected: "Selection", fresh: bool, author: "Identity | None", output: str, everything: bool = False
-) -> "Exit":
+    selected: Selection, fresh: bool, author: Identity | None, output: str, everything: bool = False
+) -> Exit:
     """Initialize each selected environment's state at its configured location.
 
     Creates the first commit of both state refs, and prints their repository. Run this before the first reconcile. With
@@ -95,7 +95,7 @@ def init_command(
     )
 
 
-def _initialized_text(report: "Report") -> str:
+def _initialized_text(report: Report) -> str:
     from nyl.core.exits import Exit
     from nyl.report.operations import initialization_text
     from nyl.report.tables import table
@@ -130,10 +130,10 @@ def forget_command(
     environment: str,
     units: tuple[str, ...],
     wait_lease: timedelta | None,
-    author: "Identity | None",
+    author: Identity | None,
     output: str,
     claims: bool = False,
-) -> "Exit":
+) -> Exit:
     """Remove retained tombstones and pending teardowns from state, and keep their resources."""
     from nyl.cli.shared.invocation import run_state_operation
     from nyl.engine.commands.state.forget_units import forget, forget_claims
@@ -170,12 +170,12 @@ def move_command(
     environment: str,
     url: str | None,
     wait_lease: timedelta | None,
-    author: "Identity | None",
+    author: Identity | None,
     output: str,
     origin: str | None = None,
     units: tuple[str, ...] = (),
     require_hold: bool = False,
-) -> "Exit":
+) -> Exit:
     """Move state to ENV from another repository or environment, keeping uids and receipts.
 
     Edit the source first: change spec.state for --from, rename the Environment for --from-environment, or commit the
@@ -215,10 +215,10 @@ def delete_command(
     environment: str,
     teardown: bool,
     wait_lease: timedelta | None,
-    author: "Identity | None",
+    author: Identity | None,
     output: str,
     yes: bool = False,
-) -> "Exit":
+) -> Exit:
     """Delete an environment's state. The state refs keep its history.
 
     All units must be torn down or forgotten first.
@@ -258,7 +258,7 @@ def delete_command(
 @revision_option
 @local_option
 @stored_output_option
-def show_command(environment: str, revision: str | None, output: str) -> "Exit":
+def show_command(environment: str, revision: str | None, output: str) -> Exit:
     """Print an environment's stored state documents, keyed by path."""
     from nyl.cli.shared.query_output import print_documents
     from nyl.engine.commands.state.state import stored_documents
@@ -270,7 +270,7 @@ def show_command(environment: str, revision: str | None, output: str) -> "Exit":
 @optional_environment_option
 @local_option
 @output_option
-def check_command(environment: str, output: str) -> "Exit":
+def check_command(environment: str, output: str) -> Exit:
     """Check the state's schemas, digests, uids, references and history.
 
     Lists all problems and exits 1 if there are any. Does not modify the state.
@@ -294,7 +294,7 @@ def check_command(environment: str, output: str) -> "Exit":
 @wait_lease_option
 @author_option
 @output_option
-def publish_command(environment: str, wait_lease: timedelta | None, author: "Identity | None", output: str) -> "Exit":
+def publish_command(environment: str, wait_lease: timedelta | None, author: Identity | None, output: str) -> Exit:
     """Push state changes made with --local to the remote.
 
     If the remote state has changed since, the next run imports the local results. It also imports those of interrupted
@@ -326,7 +326,7 @@ def publish_command(environment: str, wait_lease: timedelta | None, author: "Ide
 @single_option("--reason", type=text_value, required=True, metavar="TEXT", help="Reason for discarding the changes.")
 @author_option
 @output_option
-def reset_command(environments: tuple[str, ...], reason: str, author: "Identity | None", output: str) -> "Exit":
+def reset_command(environments: tuple[str, ...], reason: str, author: Identity | None, output: str) -> Exit:
     """Discard unpublished state changes made with --local. Deployed resources are not affected.
 
     Prints the affected units and a local ref that keeps the discarded commits.

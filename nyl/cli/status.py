@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 @local_option
 @output_option
 @status_report_option
-def command(selected: "Selection", revision: str | None, output: str, targets: "Sequence[Target]") -> "Exit":
+def command(selected: Selection, revision: str | None, output: str, targets: Sequence[Target]) -> Exit:
     """Show the status of environments and their units.
 
     Without -e, -l or -g, prints one line per environment.

@@ -38,7 +38,7 @@ command = LazyGroup(
     help="The kubeconfig context to read.  [default: the Cluster's spec.live.context, or the current context]",
 )
 @output_option
-def cluster_command(name: str, context: str | None, output: str) -> "Exit":
+def cluster_command(name: str, context: str | None, output: str) -> Exit:
     """Record a live cluster's version and APIs in the Cluster NAME.
 
     Sets kubeVersion and apiVersions in spec.kubernetes to the values that Argo CD passes to Helm charts. Formatting and
@@ -67,7 +67,7 @@ def cluster_command(name: str, context: str | None, output: str) -> "Exit":
     help="Location of the nyl action, or ./.github/actions/nyl for a local copy.  [default: the current location]",
 )
 @output_option
-def github_command(check_only: bool, force: bool, action: str | None, output: str) -> "Exit":
+def github_command(check_only: bool, force: bool, action: str | None, output: str) -> Exit:
     """Regenerate the GitHub Actions workflows from the project and the [github] section of nyl.toml.
 
     If a file was edited or lacks nyl's header, prints the difference and changes nothing without --force.
@@ -96,7 +96,7 @@ def github_command(check_only: bool, force: bool, action: str | None, output: st
 
 @click.command("schemas", epilog=examples("nyl update schemas"))
 @output_option
-def schemas_command(output: str) -> "Exit":
+def schemas_command(output: str) -> Exit:
     """Write the JSON Schemas for the YAML language server and Taplo to .nyl-schemas.
 
     Creates .vscode/settings.json in the repository's root, and .taplo.toml unless nyl.toml has a #:schema comment. If
@@ -121,7 +121,7 @@ def schemas_command(output: str) -> "Exit":
 )
 @click.option("--check", "check_only", is_flag=True, help="Exit 2 if a pinned commit is outdated, without updating it.")
 @output_option
-def source_locks_command(names: tuple[str, ...], target: str | None, check_only: bool, output: str) -> "Exit":
+def source_locks_command(names: tuple[str, ...], target: str | None, check_only: bool, output: str) -> Exit:
     """Update pinned commits to the heads of their revisions.
 
     OWNER limits the update to Environments, EnvironmentGroups, units, ApplicationGroups and DeploymentTargets with that
@@ -141,7 +141,7 @@ def source_locks_command(names: tuple[str, ...], target: str | None, check_only:
     )
 
 
-def _update_schemas(workspace: "Workspace") -> "Report":
+def _update_schemas(workspace: Workspace) -> Report:
     from nyl.engine.model.results import Report, ReportKind
     from nyl.project.scaffold.editors import write_schemas
 
@@ -150,7 +150,7 @@ def _update_schemas(workspace: "Workspace") -> "Report":
     return Report(ReportKind.OPERATION, operation=_SCHEMAS, details=details)
 
 
-def _schemas_text(report: "Report") -> str:
+def _schemas_text(report: Report) -> str:
     from nyl.cli.shared.editors import setting_lines
 
     details = report.details
@@ -161,7 +161,7 @@ def _schemas_text(report: "Report") -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
-def _cluster_text(report: "Report") -> str:
+def _cluster_text(report: Report) -> str:
     details = report.details
     if "files" not in details:
         return ""
@@ -171,7 +171,7 @@ def _cluster_text(report: "Report") -> str:
     return f"updated {details['files'][0]}: Kubernetes {details['kubeVersion']}, {counts}\n"
 
 
-def _source_locks_text(report: "Report") -> str:
+def _source_locks_text(report: Report) -> str:
     from nyl.core.exits import Exit
     from nyl.report.tables import table
 

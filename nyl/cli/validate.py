@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 @single_option("--at", metavar="COMMIT", help="Check this commit instead of the working tree.")
 @output_option
 @report_option
-def command(selected: "Selection", at: str | None, output: str, targets: "Sequence[Target]") -> "Exit":
+def command(selected: Selection, at: str | None, output: str, targets: Sequence[Target]) -> Exit:
     """Check the project's schemas, templates, references, dependency cycles and targets.
 
     With -e, -l or -g, checks only those environments and skips targets. Does not read state or use the network.

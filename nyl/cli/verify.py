@@ -27,13 +27,13 @@ if TYPE_CHECKING:
 @wait_lease_option
 @view_options
 def command(
-    selected: "Selection",
+    selected: Selection,
     concurrency: int | None,
-    author: "Identity | None",
+    author: Identity | None,
     wait_lease: timedelta | None,
-    view: "View",
+    view: View,
     units: tuple[str, ...] = (),
-) -> "Exit":
+) -> Exit:
     """Check deployed units for drift, and record the findings.
 
     Exits 0 if there is no drift, 1 if a check could not be completed, or 3 on drift or a failed attestation.

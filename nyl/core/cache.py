@@ -6,7 +6,7 @@ import zlib
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from msgspec import MsgspecError, msgpack
 
@@ -21,7 +21,6 @@ create table if not exists entries (
 """In a table `without rowid`, each search would read every large value that it passes, such as a whole state."""
 _BATCH_SIZE = 500
 _CODEC_ERRORS = (MsgspecError, ValueError, TypeError, OverflowError, RecursionError)
-_Value = TypeVar("_Value")
 
 
 class Cache:
@@ -116,7 +115,7 @@ class Cache:
                 (total // 2 + 1,),
             )
 
-    def _open(self, path: Path) -> "sqlite3.Connection":
+    def _open(self, path: Path) -> sqlite3.Connection:
         if self._connection is None:
             self._connection = _connect(path)
         return self._connection
@@ -127,24 +126,24 @@ class Cache:
             self._connection = None
 
 
-class CacheTable(Generic[_Value]):
+class CacheTable[ValueT]:
     """Cached values of one type, by key. A row that does not decode as `value_type` is a miss.
 
     Change `version` when the shape or meaning of the values changes. A value is stored only if it decodes to an equal
     value, which excludes NaN, integers over 64 bits, surrogate escapes, and a tuple where the type says `Any`.
     """
 
-    def __init__(self, cache: Cache, namespace: str, version: int | str, value_type: type[_Value] | Any) -> None:
+    def __init__(self, cache: Cache, namespace: str, version: int | str, value_type: type[ValueT] | Any) -> None:
         self._cache = cache
         # The name includes the encoding, because a row in another one may decode too: JSON's `1` is MessagePack's 49.
         self._namespace = f"{namespace}/{version}.msgpack"
         self._decode = msgpack.Decoder(value_type).decode
 
-    def get(self, key: str) -> _Value | None:
+    def get(self, key: str) -> ValueT | None:
         """Return a value, or None on a miss. Use `get_many` if None is a valid value."""
         return self.get_many([key]).get(key)
 
-    def get_many(self, keys: Iterable[str]) -> dict[str, _Value]:
+    def get_many(self, keys: Iterable[str]) -> dict[str, ValueT]:
         """Return the cached values, omitting misses."""
         values = {}
         for key, row in self._cache.get_many(self._namespace, keys).items():
@@ -154,15 +153,15 @@ class CacheTable(Generic[_Value]):
                 continue
         return values
 
-    def put(self, key: str, value: _Value) -> None:
+    def put(self, key: str, value: ValueT) -> None:
         """Store one value."""
         self.put_many({key: value})
 
-    def put_many(self, values: Mapping[str, _Value]) -> None:
+    def put_many(self, values: Mapping[str, ValueT]) -> None:
         """Store values in one transaction."""
         self._cache.put_many(self._namespace, {key: self._encode(value) for key, value in values.items()})
 
-    def _encode(self, value: _Value) -> bytes:
+    def _encode(self, value: ValueT) -> bytes:
         with suppress(*_CODEC_ERRORS):
             row = msgpack.encode(value)
             if self._decode(row) == value:
@@ -170,7 +169,7 @@ class CacheTable(Generic[_Value]):
         return b""  # Never decodes, so it also invalidates the key's previous value.
 
 
-def _connect(path: Path) -> "sqlite3.Connection":
+def _connect(path: Path) -> sqlite3.Connection:
     import sqlite3
 
     _make_folder(path.parent)
@@ -191,7 +190,7 @@ def _make_folder(folder: Path) -> None:
     (folder / ".gitignore").write_text("*\n", encoding="utf-8")
 
 
-def _open_database(path: Path) -> "sqlite3.Connection":
+def _open_database(path: Path) -> sqlite3.Connection:
     import sqlite3
 
     if not path.exists():

@@ -40,10 +40,10 @@ class Instant:
 
     ns: int
 
-    def __add__(self, duration: timedelta) -> "Instant":
+    def __add__(self, duration: timedelta) -> Instant:
         return Instant(self.ns + round(duration.total_seconds() * _NANOS))
 
-    def __sub__(self, earlier: "Instant") -> timedelta:
+    def __sub__(self, earlier: Instant) -> timedelta:
         return timedelta(microseconds=(self.ns - earlier.ns) / 1000)
 
     def iso(self) -> str:
@@ -67,7 +67,7 @@ class Instant:
         return datetime.fromtimestamp(self.epoch_seconds, UTC)
 
     @classmethod
-    def parse(cls, text: str) -> "Instant":
+    def parse(cls, text: str) -> Instant:
         """Parse an RFC 3339 timestamp in UTC. Raises ValueError."""
         body, _, fraction = text.removesuffix("Z").removesuffix("+00:00").partition(".")
         # fromisoformat is much faster than strptime but accepts more formats, so check the shape first.

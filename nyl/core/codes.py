@@ -17,7 +17,7 @@ class Code(Enum):
 
     exit: Exit
 
-    def __new__(cls, code: str, exit: Exit = Exit.ERROR) -> "Code":
+    def __new__(cls, code: str, exit: Exit = Exit.ERROR) -> Code:
         """Create a member whose value is the code."""
         member = object.__new__(cls)
         member._value_ = code

@@ -35,7 +35,7 @@ class Location:
         return f"{self.file}:{self.line}" if self.line else self.file
 
     @classmethod
-    def parse(cls, text: str) -> "Location":
+    def parse(cls, text: str) -> Location:
         """Parse `file:line` or `file`."""
         file, _, line = text.rpartition(":")
         return cls(file, int(line)) if file and line.isdecimal() else cls(text)
@@ -121,13 +121,13 @@ class NylError(TracedError):
         """One diagnostic per problem."""
         return (self.diagnostic, *self.warnings)
 
-    def at(self, location: Location | None, field: str = "") -> "NylError":
+    def at(self, location: Location | None, field: str = "") -> NylError:
         """Return a copy whose message is prefixed with a location and field."""
         diagnostic = self.diagnostic
         prefixes = [part for part in (str(location) if location else "", field) if part]
         return NylError(diagnostic.code, ": ".join((*prefixes, diagnostic.message)), diagnostic.fix, location=location)
 
-    def about(self, *, environment: str | None = None, unit: str | None = None) -> "NylError":
+    def about(self, *, environment: str | None = None, unit: str | None = None) -> NylError:
         """Set the environment and unit where they are unset, and return this error."""
         diagnostic = self.diagnostic
         self.diagnostic = replace(
@@ -151,7 +151,7 @@ class NylErrors(NylError):
         """One diagnostic per problem."""
         return tuple(diagnostic for problem in self._problems for diagnostic in problem.diagnostics)
 
-    def about(self, *, environment: str | None = None, unit: str | None = None) -> "NylErrors":
+    def about(self, *, environment: str | None = None, unit: str | None = None) -> NylErrors:
         """Set the environment and unit where they are unset, and return this error."""
         super().about(environment=environment, unit=unit)
         for problem in self._problems:

@@ -14,7 +14,7 @@ _OUTSIDE_VALIDITY_PERIOD = (9, 10, -67818, -67819)
 _WRONG_HOST = (62, 64, -67602)
 
 
-def why_unanswered(error: "RequestException") -> str:
+def why_unanswered(error: RequestException) -> str:
     """Describe a failed request in a clause suitable for an error message."""
     from requests import ConnectionError as NoConnection
     from requests import Timeout
@@ -40,7 +40,7 @@ def why_unanswered(error: "RequestException") -> str:
     return f"the request failed ({type(error).__name__})"
 
 
-def certificate_fix(error: "RequestException", variable: str = "REQUESTS_CA_BUNDLE") -> str | None:
+def certificate_fix(error: RequestException, variable: str = "REQUESTS_CA_BUNDLE") -> str | None:
     """Return the fix if a certificate caused the failure. `variable` selects the client's certificate authorities."""
     from nyl.core.tls import UnreadableBundle
 
@@ -56,13 +56,13 @@ def certificate_fix(error: "RequestException", variable: str = "REQUESTS_CA_BUND
     return f"if your company issued it, set `{variable}` to a PEM file with its authority and any others that you need"
 
 
-def _certificate_error(error: BaseException) -> "SSLCertVerificationError | None":
+def _certificate_error(error: BaseException) -> SSLCertVerificationError | None:
     from ssl import SSLCertVerificationError
 
     return next((cause for cause in _causes(error) if isinstance(cause, SSLCertVerificationError)), None)
 
 
-def _host(error: "RequestException") -> str:
+def _host(error: RequestException) -> str:
     url = error.request.url if error.request else None
     return urlsplit(url or "").hostname or "the server"
 

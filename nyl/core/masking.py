@@ -61,7 +61,7 @@ _SHORTEST_WRAPPED = 16
 _LINE_BREAK_WITH_INDENT = re.compile(r"((?:(?<![ \t])[ \t]+)?\r?\n[ \t]*)")
 """The lookbehind tries a run of spaces only from its start, and not again from each of its characters."""
 
-_maskers: "WeakSet[Masker]" = WeakSet()
+_maskers: WeakSet[Masker] = WeakSet()
 """Every masker that still exists, for `combined_masker`."""
 _maskers_lock = threading.Lock()
 
@@ -142,21 +142,21 @@ class Masker:
                 return True
         return False
 
-    def without_requests(self) -> "Masker":
+    def without_requests(self) -> Masker:
         """Return a plain `Masker`, for data that two jobs compare.
 
         It omits the values that were passed to `DisplayMasker.request`, because they depend on which units have run.
         """
         return Masker(self._known.secrets)
 
-    def _secrets_to_mask(self) -> "_SecretSet":
+    def _secrets_to_mask(self) -> _SecretSet:
         return self._known
 
 
 class _TextMasker(Masker):
     """A `Masker` for text that people read. It applies `hidden_in_display`, so never hash or compare its results."""
 
-    def _secrets_to_mask(self) -> "_SecretSet":
+    def _secrets_to_mask(self) -> _SecretSet:
         return self._known.for_display
 
 
@@ -218,7 +218,7 @@ class DisplayMasker(Masker):
         """Check a JSON value against the secrets, but not the hidden values."""
         return self.secrets.reveals(value, public)
 
-    def _secrets_to_mask(self) -> "_SecretSet":
+    def _secrets_to_mask(self) -> _SecretSet:
         own = self._known
         requested = requested_masks.values
         if not requested:
@@ -234,9 +234,9 @@ class DisplayMasker(Masker):
 class _CombinedSecrets(Struct, frozen=True):
     """The union of a masker's own values and all `add-mask` values, which is reused until either changes."""
 
-    own: "_SecretSet"
+    own: _SecretSet
     requested: tuple[str, ...]
-    combined: "_SecretSet"
+    combined: _SecretSet
 
 
 def tool_masker(
@@ -396,7 +396,7 @@ class _SecretSet:
         return max(map(len, self._forms), default=0)
 
     @cached_property
-    def for_display(self) -> "_SecretSet":
+    def for_display(self) -> _SecretSet:
         """The same secrets, with the rules of `hidden_in_display`."""
         return _SecretSet(self.secrets, is_displayed=True)
 

@@ -157,4 +157,4 @@ def _in_place_of_secrets(text: str, masked: str) -> str:
 
 
 def _common_length(one: str, other: str) -> int:
-    return sum(takewhile(bool, map(eq, one, other)))
+    return sum(takewhile(bool, map(eq, one, other, strict=False)))

@@ -37,7 +37,7 @@ def reason_for(error: Any) -> str:
     return builder(setting, error) if builder else f"is invalid: {error.message}"
 
 
-def fix_for(error: Any, corrector: "Corrector") -> str:
+def fix_for(error: Any, corrector: Corrector) -> str:
     """Return the edit to suggest. For most keywords, `corrector` derives a valid value from the schema."""
     setting = error.validator_value
     value = error.instance

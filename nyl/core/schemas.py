@@ -97,7 +97,7 @@ class Validator:
         problems = _without_falsely_missing_fields(problems)
         return sorted(problems, key=lambda problem: (problem.pointer, problem.reason))
 
-    def _corrector(self) -> "Corrector":
+    def _corrector(self) -> Corrector:
         from nyl.core.corrections import Corrector
 
         return Corrector(self._schema, lambda part, schema: self._compiled.evolve(schema=schema).is_valid(part))
@@ -132,7 +132,7 @@ def _without_falsely_missing_fields(problems: set[SchemaProblem]) -> set[SchemaP
     return {problem for problem in problems if not (problem.is_missing_field and problem.pointer in mappings)}
 
 
-def _problems_from(error: Any, make_corrector: Callable[[], "Corrector"]) -> Iterator[SchemaProblem]:
+def _problems_from(error: Any, make_corrector: Callable[[], Corrector]) -> Iterator[SchemaProblem]:
     """Translate one error. It can contain several problems, such as one per unknown field.
 
     Each problem gets its fix as a lambda, so that `SchemaProblem.fix` can compute it on demand.

@@ -129,7 +129,7 @@ class CommandLine(Struct, frozen=True):
         """Return the values of an option."""
         return [value for name, value in self.options if name == option and value is not None]
 
-    def with_options(self, **options: str | bool | Sequence[str] | None) -> "CommandLine":
+    def with_options(self, **options: str | bool | Sequence[str] | None) -> CommandLine:
         """Return a copy with more options: `unit=["a", "b"], retry=True` adds `--unit a --unit b --retry`.
 
         An option is skipped if the command already has it, or if its value is false or empty.

@@ -89,7 +89,7 @@ def _duplicate_stdout(stream: TextIO | None) -> TextIO | None:
     try:
         if stream is None or stream.fileno() != 1:
             return None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return os.fdopen(os.dup(1), "w", encoding=stream.encoding, errors=stream.errors, newline="\n")
 

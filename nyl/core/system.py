@@ -39,7 +39,7 @@ class Surroundings(Struct, frozen=True):
 class SpooledText(Struct, frozen=True):
     """A text in a spool's file. `str()` reads it, and `len()` is its size in bytes."""
 
-    spool: "Spool"
+    spool: Spool
     offset: int
     size: int
 

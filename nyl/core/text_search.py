@@ -75,7 +75,7 @@ class Finder:
                     yield offset + start, self._groups[index]
 
     @cached_property
-    def _automaton(self) -> "AhoCorasick":
+    def _automaton(self) -> AhoCorasick:
         from ahocorasick_rs import AhoCorasick, Implementation
 
         # A DFA would search faster, but takes far longer to build than most texts take to search.

@@ -121,7 +121,7 @@ def trace_error(message: str, label: str = "") -> None:
     write(f"error {label}: {text}" if label else f"error: {text}")
 
 
-def _masker() -> "Masker":
+def _masker() -> Masker:
     from nyl.core.masking import combined_masker
 
     masker = combined_masker()
@@ -129,7 +129,7 @@ def _masker() -> "Masker":
     return masker
 
 
-def _masked(text: str, masker: "Masker") -> str:
+def _masked(text: str, masker: Masker) -> str:
     """Mask the known secrets, and each URL's user and query, as in `https://***@example.com/chart?***`."""
     from nyl.core.masking import MASK
 

@@ -32,7 +32,7 @@ class Identity(Struct, frozen=True):
         return f"{self.name} <{self.email}>"
 
     @classmethod
-    def parse(cls, text: str) -> "Identity":
+    def parse(cls, text: str) -> Identity:
         """Parse `Name <email>`. Raises ValueError."""
         match = _IDENTITY.fullmatch(text)
         if match is None:

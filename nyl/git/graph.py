@@ -165,7 +165,7 @@ def _recorded_nodes(repository: Repository) -> dict[str, CommitNode]:
     for path in _directory(repository).glob("*.json"):
         try:
             nodes |= json.decode(path.read_bytes(), type=dict[str, CommitNode])
-        except (OSError, DecodeError):
+        except OSError, DecodeError:
             continue  # Its commits are fetched again.
     return nodes
 

@@ -9,7 +9,7 @@ Each request is a line with an object's ID or name, such as `HEAD:nyl.toml`. The
 import hashlib
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import BinaryIO, TypeVar, cast
+from typing import BinaryIO, cast
 
 from msgspec import Struct
 
@@ -25,7 +25,6 @@ _CHUNK_BYTES = 1 << 20
 _BLOB_PREFIX_BYTES = 1 << 12
 _LFS_POINTER_LIMIT_BYTES = 1024
 """A Git LFS pointer file is always smaller than this."""
-_T = TypeVar("_T")
 
 
 class BlobFacts(Struct, frozen=True):
@@ -44,7 +43,7 @@ class ObjectReader:
         self._lock = threading.Lock()
         self._process: Process | None = None
 
-    def __enter__(self) -> "ObjectReader":
+    def __enter__(self) -> ObjectReader:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -94,7 +93,7 @@ class ObjectReader:
         with self._lock:
             self._stop()
 
-    def _read_batch(self, oids: Iterable[str], consume: Callable[[BinaryIO, int], _T]) -> dict[str, _T]:
+    def _read_batch[T](self, oids: Iterable[str], consume: Callable[[BinaryIO, int], T]) -> dict[str, T]:
         wanted = list(dict.fromkeys(oids))
         if not wanted:
             return {}
@@ -104,7 +103,7 @@ class ObjectReader:
         with self._lock:
             return self._with_process(lambda stdin, stdout: _pipelined(stdin, stdout, wanted, consume))
 
-    def _with_process(self, use: Callable[[BinaryIO, BinaryIO], _T]) -> _T:
+    def _with_process[T](self, use: Callable[[BinaryIO, BinaryIO], T]) -> T:
         process = self._ensure_started()
         try:
             return use(cast(BinaryIO, process.stdin), cast(BinaryIO, process.stdout))
@@ -137,9 +136,9 @@ class _ProcessEnded(Exception):
     """The `git cat-file` process exited unexpectedly."""
 
 
-def _pipelined(
-    stdin: BinaryIO, stdout: BinaryIO, oids: Sequence[str], consume: Callable[[BinaryIO, int], _T]
-) -> dict[str, _T]:
+def _pipelined[T](
+    stdin: BinaryIO, stdout: BinaryIO, oids: Sequence[str], consume: Callable[[BinaryIO, int], T]
+) -> dict[str, T]:
     """Request all objects at once. `consume(stdout, size)` must read each one's content, and returns its result."""
     # Git stops reading requests while its output pipe is full, so another thread sends them while this one reads.
     sender = threading.Thread(target=_send_requests, args=(stdin, oids), daemon=True)
@@ -147,7 +146,7 @@ def _pipelined(
         sender.start()
     else:
         _send_requests(stdin, oids)
-    objects: dict[str, _T] = {}
+    objects: dict[str, T] = {}
     missing: str | None = None
     for oid in oids:
         _, size = _read_object_line(stdout)
@@ -167,7 +166,7 @@ def _send_requests(stdin: BinaryIO, oids: Sequence[str]) -> None:
     try:
         stdin.write("".join(f"{oid}\n" for oid in oids).encode())
         stdin.flush()
-    except (BrokenPipeError, ValueError):
+    except BrokenPipeError, ValueError:
         return  # The reader detects and reports the end of the output.
 
 

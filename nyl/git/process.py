@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from subprocess import PIPE, Popen, TimeoutExpired  # noqa: TID251 -- every Git is started here
-from typing import IO, TYPE_CHECKING, Any, TypeAlias, cast
+from typing import IO, TYPE_CHECKING, Any, cast
 
 import msgspec
 from msgspec import Struct
@@ -46,7 +46,7 @@ _SLOW_SECONDS = 2.0
 _POLL_SECONDS = 0.2
 _TERM_TO_KILL_SECONDS = 2.0
 
-Process: TypeAlias = "Popen[bytes]"
+type Process = Popen[bytes]
 
 Start = Callable[[Sequence[str], Path, Mapping[str, str], frozenset[str]], Process]
 """Starts Git, given arguments, working directory, environment and variables to unset. Raises OSError."""
@@ -104,27 +104,27 @@ class Gateway(Struct, frozen=True):
     """
 
     @classmethod
-    def from_environ(cls, environ: Mapping[str, str], calls: GitCalls | None = None) -> "Gateway":
+    def from_environ(cls, environ: Mapping[str, str], calls: GitCalls | None = None) -> Gateway:
         """Create a gateway from the process environment."""
         variables = git_environment(environ)
         unset = frozenset(name for name in environ if name.startswith("GIT_") and name not in variables)
         return cls(variables, unset, calls or GitCalls())
 
-    def with_config(self, settings: Iterable[tuple[str, str]]) -> "Gateway":
+    def with_config(self, settings: Iterable[tuple[str, str]]) -> Gateway:
         """Return a copy with additional settings, as `git -c` would pass them."""
         return replace(self, variables=with_config(self.variables, settings))
 
-    def without_user_config(self) -> "Gateway":
+    def without_user_config(self) -> Gateway:
         """Return a copy that ignores user and system configuration."""
         variables = without_user_config(self.variables)
         unset = (self.unset | frozenset(self.variables)) - frozenset(variables)
         return replace(self, variables=variables, unset=unset)
 
-    def with_gitpython(self) -> "Gateway":
+    def with_gitpython(self) -> Gateway:
         """Return a copy that starts Git through GitPython."""
         return replace(self, start_git=_start_with_gitpython)
 
-    def with_users_hooks(self) -> "Gateway":
+    def with_users_hooks(self) -> Gateway:
         """Return a copy in which Git finds the user's hooks, which are otherwise disabled through core.hooksPath."""
         return replace(self, variables=with_users_hooks(self.variables))
 
@@ -238,7 +238,7 @@ def command_failed(arguments: Sequence[str], result: GitResult) -> NylError:
 # GitPython
 
 
-def gitpython_commands(run: Callable[..., object]) -> "Git":
+def gitpython_commands(run: Callable[..., object]) -> Git:
     """Return a GitPython object that only builds command lines, and passes them to `run`. Raises OSError.
 
     For example, `git.fetch("origin", prune=True)` calls `run("fetch", "--prune", "origin")`.
@@ -273,7 +273,7 @@ def _start_with_gitpython(
     return cast(Process, process)
 
 
-def _import_gitpython() -> "type[Git]":
+def _import_gitpython() -> type[Git]:
     with _gitpython_import_lock:
         # Importing GitPython runs `git version` in nyl's process group, where Ctrl-C would kill it. Block the signals,
         # because the child process inherits the mask.

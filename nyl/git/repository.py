@@ -59,7 +59,7 @@ class Repository:
         on_wait: WaitNotice = lambda text: None,
         calls: GitCalls | None = None,
         is_cancelled: Callable[[], bool] = lambda: False,
-    ) -> "Repository":
+    ) -> Repository:
         """Find the repository that contains `start`. Its slow transfers stop when `is_cancelled` returns True.
 
         Raises NYL-PROJECT-MISSING if there is none, or NYL-GIT-UNAVAILABLE if Git is missing, is older than 2.31 or
@@ -76,22 +76,22 @@ class Repository:
     @classmethod
     def open_bare(
         cls, git_dir: Path, object_format: str, gateway: Gateway, clock: Clock, on_wait: WaitNotice
-    ) -> "Repository":
+    ) -> Repository:
         """Open a bare repository of a known format without starting Git."""
         return cls(_Layout(git_dir, git_dir, object_format, None), gateway, clock, on_wait)
 
-    def with_gitpython(self) -> "Repository":
+    def with_gitpython(self) -> Repository:
         """Return a copy that runs its commands through GitPython. It is slow to import, so only mirrors use it."""
         return self._with_gateway(self.gateway.with_gitpython())
 
-    def with_deadline(self, deadline: float) -> "Repository":
+    def with_deadline(self, deadline: float) -> Repository:
         """Return a copy whose network commands are not retried, and stop when `time.monotonic()` reaches `deadline`.
 
         The deadline also applies to the mirrors that are opened from the copy.
         """
         return self._with_gateway(replace(self.gateway, deadline=deadline))
 
-    def _with_gateway(self, gateway: Gateway) -> "Repository":
+    def _with_gateway(self, gateway: Gateway) -> Repository:
         copy = Repository(self._layout, gateway, self.clock, self.on_wait)
         copy.signing = self.signing
         return copy

@@ -14,9 +14,8 @@ from collections.abc import Callable, Collection, Hashable, ItemsView, Iterable,
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import PurePosixPath
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
-_T = TypeVar("_T")
 _RECORD_END = re.compile(b"\0")
 _DIRECTORY_MODE = b"40000"
 _SUBMODULE_MODE = b"160000 "
@@ -73,7 +72,7 @@ class TreeListing(Mapping[str, TreeEntry]):
         self._remembered: dict[Hashable, Any] = {}
 
     @classmethod
-    def of(cls, entries: Mapping[str, TreeEntry]) -> "TreeListing":
+    def of(cls, entries: Mapping[str, TreeEntry]) -> TreeListing:
         """Build a listing from files by path. It has one record per file, `MODE OID<tab>PATH<NUL>`, in Git's order."""
         records = (f"{entries[path].mode} {entries[path].oid}\t{path}\0" for path in sorted(entries, key=os.fsencode))
         return cls(os.fsencode("".join(records)))
@@ -174,11 +173,11 @@ class TreeListing(Mapping[str, TreeEntry]):
         """Return the paths that match a .gitignore pattern anchored at the root. Each pattern is matched once."""
         return self.remember(("glob", pattern), lambda: self._glob(pattern))
 
-    def remember(self, key: Hashable, compute: Callable[[], _T]) -> _T:
+    def remember[T](self, key: Hashable, compute: Callable[[], T]) -> T:
         """Return `compute()`, kept in memory by `key`, because units and environments repeat the same searches."""
         if key not in self._remembered:
             self._remembered.setdefault(key, compute())
-        return cast(_T, self._remembered[key])
+        return cast(T, self._remembered[key])
 
     def _glob(self, pattern: str) -> tuple[str, ...]:
         from pathspec import PathSpec

@@ -18,7 +18,7 @@ PyGithub is imported on the first request.
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct, ValidationError
 
@@ -40,7 +40,6 @@ github.com retires 2022-11-28 in March 2028, read `PullRequest.mergeCommit` from
 """
 _DEFAULT_WAIT = 60.0
 """GitHub's documented wait, in seconds, for a rate limit without a reset time."""
-_T = TypeVar("_T")
 _TIMEOUT_SECONDS = 30
 _WAIT_BUDGET_SECONDS = 60.0
 """The total time a client may wait for rate limits and retries."""
@@ -97,7 +96,7 @@ class GitHub:
         self._wait_budget = _WAIT_BUDGET_SECONDS
 
     @cached_property
-    def api(self) -> "Github":
+    def api(self) -> Github:
         """The PyGithub client, with its retries, throttling and eager loading disabled."""
         from github import Auth, Github
 
@@ -118,7 +117,7 @@ class GitHub:
         use_system_trust(client)
         return client
 
-    def repository(self, name: str) -> "Repository":
+    def repository(self, name: str) -> Repository:
         """Return a lazy handle for `owner/name`, without making a request."""
         return self.api.get_repo(name)
 
@@ -151,7 +150,7 @@ class GitHub:
             next_url = _next_page(headers)
         return entries
 
-    def ask(self, asked: Asked, call: Callable[[], _T]) -> _T:
+    def ask[T](self, asked: Asked, call: Callable[[], T]) -> T:
         """Send an idempotent request, retrying if its outcome is unknown."""
         failures: list[NoClearAnswer] = []
 
@@ -166,7 +165,7 @@ class GitHub:
                 failures.append(error)
         raise failures[-1]
 
-    def send(self, asked: Asked, call: Callable[[], _T]) -> _T:
+    def send[T](self, asked: Asked, call: Callable[[], T]) -> T:
         """Send a request that must not take effect twice. Raises NoClearAnswer if its outcome is unknown.
 
         Only a rate-limited request is sent again, because GitHub did not process it.

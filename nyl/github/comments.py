@@ -58,7 +58,7 @@ class Upserted(Struct, frozen=True):
 
 class _PlannedWrite(Struct, frozen=True):
     outcome: CommentOutcome
-    existing: "IssueComment | None" = None
+    existing: IssueComment | None = None
 
 
 def upsert(github: GitHub, target: CommentTarget, key: str, text: str, *, create: bool = True) -> Upserted:
@@ -119,12 +119,12 @@ def same_text(stored: str | None, body: str) -> bool:
     return _normalize(stored or "") == _normalize(body)
 
 
-def own_comments(github: GitHub, target: CommentTarget) -> "list[IssueComment]":
+def own_comments(github: GitHub, target: CommentTarget) -> list[IssueComment]:
     """Return the comments of the token's account, with any key. Raises client errors."""
     return _Thread(github, target, key="").account_comments()
 
 
-def existing_comment(github: GitHub, target: CommentTarget, key: str) -> "IssueComment | None":
+def existing_comment(github: GitHub, target: CommentTarget, key: str) -> IssueComment | None:
     """Return the comment that `upsert` would replace. Raises NYL-COMMENT-DUPLICATE or client errors."""
     return _Thread(github, target, key).existing
 
@@ -143,7 +143,7 @@ class _Thread:
         self._key = key
 
     @cached_property
-    def existing(self) -> "IssueComment | None":
+    def existing(self) -> IssueComment | None:
         marked = self._marked_comments()
         if len(marked) > 1:
             raise _duplicates(self._target, self._key, marked)
@@ -158,7 +158,7 @@ class _Thread:
             return _PlannedWrite(CommentOutcome.STALE, existing)
         return _PlannedWrite(CommentOutcome.UPDATED if existing else CommentOutcome.CREATED, existing)
 
-    def update(self, comment: "IssueComment", body: str) -> Upserted:
+    def update(self, comment: IssueComment, body: str) -> Upserted:
         self._github.ask(self._describe("write the comment on", access="write"), lambda: comment.edit(body))
         return Upserted(CommentOutcome.UPDATED, comment.html_url)
 
@@ -206,15 +206,15 @@ class _Thread:
             self._delete(comment)
         return Upserted(CommentOutcome.CREATED, oldest.html_url)
 
-    def _delete(self, comment: "IssueComment") -> None:
+    def _delete(self, comment: IssueComment) -> None:
         # The other run may have deleted it already.
         with suppress(NotFound):
             self._github.ask(self._describe("delete a duplicate comment on", access="write"), comment.delete)
 
-    def _marked_comments(self) -> "list[IssueComment]":
+    def _marked_comments(self) -> list[IssueComment]:
         return [comment for comment in self.account_comments() if has_marker(comment.body, self._key)]
 
-    def account_comments(self) -> "list[IssueComment]":
+    def account_comments(self) -> list[IssueComment]:
         viewer = self._viewer  # Identify the account before any write, even if there are no comments.
         comments = self._github.ask(
             self._describe("read the comments on", access="read"), lambda: list(self._issue.get_comments())
@@ -237,11 +237,11 @@ class _Thread:
         return self._github.viewer()
 
     @cached_property
-    def _issue(self) -> "Issue":
+    def _issue(self) -> Issue:
         return self._github.repository(self._target.repository).get_issue(self._target.number)
 
 
-def _duplicates(target: CommentTarget, key: str, comments: "Sequence[IssueComment]") -> NylError:
+def _duplicates(target: CommentTarget, key: str, comments: Sequence[IssueComment]) -> NylError:
     return NylError(
         Code.COMMENT_DUPLICATE,
         f"{target.repository}#{target.number} has {len(comments)} comments with the key {key}: "
@@ -250,7 +250,7 @@ def _duplicates(target: CommentTarget, key: str, comments: "Sequence[IssueCommen
     )
 
 
-def _is_account(user: "NamedUser | Organization", login: str) -> bool:
+def _is_account(user: NamedUser | Organization, login: str) -> bool:
     """Compare logins. GitHub reports an App's login both with and without `[bot]`."""
     return user.login == login or (user.type == "Bot" and user.login == login + _BOT)
 

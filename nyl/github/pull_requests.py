@@ -44,7 +44,7 @@ def commit_pull_requests(github: GitHub, repository: str, sha: str) -> tuple[Pul
     return github.ask(description, lambda: tuple(_from_api(pull) for pull in commit.get_pulls()))
 
 
-def _from_api(pull: "ApiPullRequest") -> PullRequest:
+def _from_api(pull: ApiPullRequest) -> PullRequest:
     head_repository: object = pull.head.repo  # None if the fork was deleted, which PyGithub's annotation omits
     return PullRequest(
         repository=pull.base.repo.full_name,

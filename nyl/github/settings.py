@@ -6,7 +6,7 @@ A missing permission affects every branch, so `Unread.message` names no branch a
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import quote
 
 import msgspec
@@ -16,8 +16,6 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.sentences import Sentence, command
 from nyl.github.client import Asked, GitHub
-
-_T = TypeVar("_T")
 
 
 class Unread(Struct, frozen=True):
@@ -135,7 +133,7 @@ class SettingsReader:
     def _list(self, what: str, permission: str, path: str, key: str | None = None) -> list[Any] | Unread:
         return self._read(what, permission, partial(self._github.pages, path=f"{self._path}/{path}", key=key))
 
-    def _read(self, what: str, permission: str, call: Callable[[Asked], _T]) -> _T | Unread:
+    def _read[T](self, what: str, permission: str, call: Callable[[Asked], T]) -> T | Unread:
         try:
             return call(Asked(f"read {what} in {self._name}", permission))
         except NylError as error:

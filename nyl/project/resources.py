@@ -78,14 +78,14 @@ class StateLocation(Struct, frozen=True):
     """Whether the refs are deleted with the environment, and may later contain an unrelated state."""
 
     @classmethod
-    def usual(cls, environment: str) -> "StateLocation":
+    def usual(cls, environment: str) -> StateLocation:
         """Return an environment's default state location."""
         return cls(
             desired_ref=f"refs/heads/nyl/{environment}/desired", observed_ref=f"refs/heads/nyl/{environment}/observed"
         )
 
     @classmethod
-    def of_preview(cls, name: str) -> "StateLocation":
+    def of_preview(cls, name: str) -> StateLocation:
         """Return a preview's state location."""
         return cls(desired_ref=PREVIEW_REFS + name, observed_ref=PREVIEW_REFS + name, is_disposable=True)
 

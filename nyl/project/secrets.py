@@ -53,7 +53,7 @@ class SecretsProvider(Protocol):
 
 
 def secrets_provider(
-    config: SecretsConfig, folder: Path, environ: Mapping[str, str], run: RunProgram, repository: "Repository"
+    config: SecretsConfig, folder: Path, environ: Mapping[str, str], run: RunProgram, repository: Repository
 ) -> SecretsProvider:
     """Create the configured provider without reading any secrets. `folder` is the directory of nyl.toml."""
     if config.provider is SecretsProviderKind.ENV:
@@ -126,7 +126,7 @@ def variable_of(key: str) -> str:
     return _VARIABLE_PREFIX + re.sub(r"[^A-Za-z0-9]", "_", key).upper()
 
 
-def read_file(path: Path, repository: "Repository") -> dict[str, str]:
+def read_file(path: Path, repository: Repository) -> dict[str, str]:
     """Read a secrets file. Raises NYL-SECRET-UNAVAILABLE if it is missing, unreadable or not ignored by Git."""
     if could_be_committed(path, repository):
         raise unavailable(
@@ -141,7 +141,7 @@ def read_file(path: Path, repository: "Repository") -> dict[str, str]:
     return secret_values(data, str(path))
 
 
-def could_be_committed(path: Path, repository: "Repository") -> bool:
+def could_be_committed(path: Path, repository: Repository) -> bool:
     """Return whether a path is in the working tree and not ignored by Git."""
     root = repository.root
     if root is None or not path.resolve().is_relative_to(root.resolve()):

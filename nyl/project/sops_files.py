@@ -53,7 +53,7 @@ class SopsFile(Struct, frozen=True):
         """Return the versions of the keys that exist. They are safe to store, so all unencrypted values share one."""
         return {key: _version(self.entries[key]) or _UNENCRYPTED for key in sorted(keys) if key in self.entries}
 
-    def changed_keys(self, other: "SopsFile") -> set[str]:
+    def changed_keys(self, other: SopsFile) -> set[str]:
         """Return the keys that only one of the files has, or whose values differ."""
         keys = self.entries.keys() | other.entries.keys()
         return {key for key in keys if self._comparable(key) != other._comparable(key)}

@@ -103,7 +103,7 @@ class TomlReader:
             return default
         try:
             return read(table[key])
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             example = _corrected(table[key], read)
             fix = f"write `{key} = {example}`" if example else f"set `{key}` to {shape}"
             self.reject(section, key, f"`{section}.{key}` must be {shape}, not {table[key]!r}.", fix)

@@ -21,7 +21,7 @@ class ApprovedStops(Struct, frozen=True):
     """Commit IDs, which may be abbreviated."""
 
     @classmethod
-    def parse(cls, entries: Sequence[str]) -> "ApprovedStops":
+    def parse(cls, entries: Sequence[str]) -> ApprovedStops:
         """Read the entries of `approve`, and skip those that approve units."""
         pauses = (entry.removeprefix(_PAUSE) for entry in entries if entry.startswith(_PAUSE))
         hotfixes = (entry.removeprefix(_HOTFIX) for entry in entries if entry.startswith(_HOTFIX))

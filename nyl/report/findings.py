@@ -140,7 +140,7 @@ def is_denied(unit: UnitReport) -> bool:
     return has_policy_result(unit, "fail", "deny")
 
 
-def policy_sentences(unit: UnitReport) -> Iterator[tuple[str, "PolicyResult"]]:
+def policy_sentences(unit: UnitReport) -> Iterator[tuple[str, PolicyResult]]:
     """Yield each policy's result with a sentence such as "Policy `cost` passed"."""
     names = [policy.name for policy in unit.policies]
     is_provisional = unit.forecast is not None

@@ -149,7 +149,7 @@ class LiveProgress:
                 self._stream.write(text)
                 self._stream.flush()
 
-    def _frame(self) -> "Frame":
+    def _frame(self) -> Frame:
         """Return the footer's contents: the finished units, the bar's total or 0 for no bar, and the lines."""
         with self._lock:
             now = self._clock.monotonic()

@@ -28,7 +28,7 @@ def push_line(report: PushReport) -> str:
     return f"nyl: {one_line(summary)}\n"
 
 
-def for_terminal(planned: "PushPlan") -> "PushPlan":
+def for_terminal(planned: PushPlan) -> PushPlan:
     """Omit the list of leaving units and the warnings that only repeat the rows."""
     from nyl.report.quiet import without_redundant_warnings
 
@@ -37,7 +37,7 @@ def for_terminal(planned: "PushPlan") -> "PushPlan":
     return replace(planned, report=replace(report, environments=sections))
 
 
-def plan_chunks(planned: "PushPlan") -> Iterator[str]:
+def plan_chunks(planned: PushPlan) -> Iterator[str]:
     """Yield a summary line and the changes of each environment. Unchanged units are only counted."""
     from nyl.core.text import counted
     from nyl.engine.model.results import Action

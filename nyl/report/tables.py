@@ -33,14 +33,14 @@ def table(headings: Sequence[str], rows: Sequence[Sequence[str]], notes: Sequenc
     widths = _column_widths(cells)
     limit = terminal_width()
     if limit is None:
-        lines = ("".join(map(_padded, row, widths)) for row in cells)
+        lines = ("".join(map(_padded, row, widths, strict=False)) for row in cells)
         return joined_lines(lines)
     if sum(widths) - len(_GAP) > limit:
         # Abbreviate RUN only in a table of units. `nyl get runs` keeps full ids, which `nyl recover --accept` needs.
         lists_units = "UNIT" in headings
         ids = (_ID_COLUMNS | {"RUN"}) if lists_units else _ID_COLUMNS
         is_id = [heading in ids for heading in headings]
-        cells = [list(map(_abbreviated, row, is_id)) for row in cells]
+        cells = [list(map(_abbreviated, row, is_id, strict=False)) for row in cells]
         widths = _column_widths(cells)
     if sum(widths[:-1]) + len(headings[-1]) > limit:
         # Not even the last heading fits, so print one field per line.
@@ -61,7 +61,7 @@ def _note(note: str, indent: int) -> str:
 
 
 def _row_lines(headings: Sequence[str], row: Sequence[str], widths: Sequence[int], limit: int) -> Iterator[str]:
-    start = "".join(map(_padded, row[:-1], widths, headings))
+    start = "".join(map(_padded, row[:-1], widths, headings, strict=False))
     indent = sum(widths[:-1])
     room = limit - indent
     lines = _wrap(row[-1], room)

@@ -31,10 +31,10 @@ def split_serial(instance: str | None) -> tuple[str | None, int | None]:
 class ClaimSource:
     """The source from which a driver determines claims."""
 
-    paths: Mapping[str, tuple["SourceTree", str]]
+    paths: Mapping[str, tuple[SourceTree, str]]
     """The tree and root-relative path of each source field, by pointer. Fields that need a fetch may be missing."""
     project: Callable[[], Project]
-    project_directory: Callable[[], tuple["SourceTree", str]] | None = None
+    project_directory: Callable[[], tuple[SourceTree, str]] | None = None
     """Returns the source commit's tree and the root-relative path of the project directory."""
 
 

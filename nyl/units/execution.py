@@ -8,7 +8,7 @@ A context without a deadline gets one from the unit's timeout. Warnings are coll
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from nyl.core.masking import Masker
 from nyl.core.structs import replace
@@ -43,10 +43,6 @@ from nyl.units.outcomes import (
 )
 from nyl.units.public_outcomes import masked, public_plan, writable
 from nyl.units.validation import InvalidOutcome
-
-_Outcome = TypeVar(
-    "_Outcome", Outcome, TeardownOutcome, VerifyOutcome, InspectOutcome, PlanOutcome, NativeOutcome, Failed | None
-)
 
 _CANCELLED = "the run was cancelled before the unit started"
 
@@ -205,9 +201,11 @@ def _has_method(driver: Driver, method: str) -> bool:
     return callable(getattr(driver, method, None))
 
 
-def _call_driver(
-    unit: ResolvedUnit, context: UnitContext, call: Callable[[], _Outcome], on_error: Callable[[str], _Outcome]
-) -> _Outcome:
+def _call_driver[
+    OutcomeT: (Outcome, TeardownOutcome, VerifyOutcome, InspectOutcome, PlanOutcome, NativeOutcome, Failed | None)
+](
+    unit: ResolvedUnit, context: UnitContext, call: Callable[[], OutcomeT], on_error: Callable[[str], OutcomeT]
+) -> OutcomeT:
     """Run `call`, and mask its outcome and warnings. `on_error` builds the outcome from an exception's message."""
     if context.deadline is None:
         context.deadline = time.monotonic() + unit.timeout.total_seconds()

@@ -151,7 +151,7 @@ class Inputs:
         return checks_out_whole_commits or bool(self.sources or self.files or self.fingerprint)
 
     @property
-    def afterwards(self) -> "Inputs":
+    def afterwards(self) -> Inputs:
         """The inputs of the operations that follow an execution: verification, inspection and teardown."""
         if self.execution_only:
             return replace(self, sources=(), files=())

@@ -25,7 +25,7 @@ class UnitLogs:
         self._directory = directory
         self.warnings: list[Diagnostic] = []
 
-    def sink(self, environment: str, unit: str) -> "UnitLog":
+    def sink(self, environment: str, unit: str) -> UnitLog:
         """Open a unit's log for appending. Call the result with each line, then close it."""
         return UnitLog(self._directory / environment / f"{unit}.log", environment, unit, self.warnings.append)
 
@@ -62,7 +62,7 @@ class UnitLog:
                 os.close(self._descriptor)
             self._descriptor = None
 
-    def __enter__(self) -> "UnitLog":
+    def __enter__(self) -> UnitLog:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:

@@ -3,7 +3,7 @@
 import json
 from collections.abc import Callable, Iterable, Mapping
 from datetime import timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -99,9 +99,6 @@ def _field_problems(driver: Any, fields: set[str]) -> list[str]:
     return problems
 
 
-_Result = TypeVar("_Result")
-
-
 class GuardedDriver:
     """A proxy that raises NYL-DRIVER-INVALID if a driver's declarations fail or have the wrong type.
 
@@ -146,7 +143,7 @@ class GuardedDriver:
             raise self._invalid(f"returned secrets {result!r} instead of a tuple of keys")
         return tuple(result)
 
-    def _call(self, method: str, call: Callable[[], _Result]) -> _Result:
+    def _call[ResultT](self, method: str, call: Callable[[], ResultT]) -> ResultT:
         try:
             return call()
         except NylError:

@@ -18,7 +18,7 @@ The functions convert a driver's values, as in `bool(change.routine)`, because a
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import fields
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from nyl.core.masking import MASK, Masker, RunnerValues, is_ambiguous, mask_address
 from nyl.core.structs import replace
@@ -50,7 +50,6 @@ from nyl.units.output_files import to_plain_data
 
 _INSTANCE_KEY = re.compile(r'\["(?:[^"\\]|\\.)*"\]')
 """The `for_each` key in a Terraform address, such as `["alice"]`."""
-_Outcome = TypeVar("_Outcome")
 _OUTCOMES = (
     *(Succeeded, Failed, Uncertain, AwaitingApproval, Planned, Removed, Waiting),
     *(Verified, NotApplied, Unknown, NativeCommand),
@@ -64,7 +63,7 @@ _SAFE_FIELDS = frozenset({"digest", "category", "resources", "values", "sections
 """`masked` also skips these: `digest` and `category` have a fixed format, and `public_plan` has masked the others."""
 
 
-def masked(outcome: _Outcome, masker: Masker) -> _Outcome:
+def masked[OutcomeT](outcome: OutcomeT, masker: Masker) -> OutcomeT:
     """Return a copy of an outcome with its secrets masked.
 
     Every field is masked unless it is in `_EXACT_FIELDS` or `_SAFE_FIELDS`, so that a new field is safe by default.
@@ -83,7 +82,7 @@ def masked(outcome: _Outcome, masker: Masker) -> _Outcome:
         elif field.name not in _EXACT_FIELDS | _SAFE_FIELDS:
             is_text = field.type in (str, str | None) and value is not None
             values[field.name] = _mask_texts(writable(value) if is_text else value, masker)
-    return cast(_Outcome, outcome_type(**values))
+    return cast(OutcomeT, outcome_type(**values))
 
 
 def public_plan(

@@ -121,7 +121,7 @@ class DriverRegistry:
             return tuple(sorted(kind for _, kind in _BUILT_IN))
         return tuple(sorted(self._package_drivers(api_version)))
 
-    def driver(self, api_version: str, kind: str) -> "Driver":
+    def driver(self, api_version: str, kind: str) -> Driver:
         """Return the driver of a kind. Raises NylError(KIND_UNKNOWN, DRIVER_INVALID)."""
         driver = self._find_driver(api_version, kind)
         if driver is None:
@@ -158,7 +158,7 @@ class DriverRegistry:
             self._installed = self._find_installed()
         return self._installed
 
-    def _find_driver(self, api_version: str, kind: str) -> "Driver | None":
+    def _find_driver(self, api_version: str, kind: str) -> Driver | None:
         known = self._drivers_by_kind.get((api_version, kind))
         if known is not None:
             return known
@@ -167,7 +167,7 @@ class DriverRegistry:
             self._drivers_by_kind[api_version, kind] = driver
         return driver
 
-    def _package_drivers(self, api_version: str) -> "Mapping[str, Driver]":
+    def _package_drivers(self, api_version: str) -> Mapping[str, Driver]:
         """Return the drivers of an API version by kind, importing their packages on first use."""
         known = self._drivers_by_api_version.get(api_version)
         if known is None:
@@ -181,7 +181,7 @@ def missing_driver_message(kind: str, api_version: str) -> str:
     return f"no driver is installed for kind {kind} of {api_version}"
 
 
-def _built_in_driver(kind: str) -> "Driver | None":
+def _built_in_driver(kind: str) -> Driver | None:
     if (UNITS, kind) not in _BUILT_IN:
         return None
     module, class_name = _BUILT_IN[UNITS, kind]
@@ -203,7 +203,7 @@ def _entry_point_files(directory: Path) -> Iterable[bytes]:
                 yield (metadata / "entry_points.txt").read_bytes()
 
 
-def _describe(driver: "Driver") -> UnitKind:
+def _describe(driver: Driver) -> UnitKind:
     schema = driver.schema()
     fields = (schema, driver.reference_fields, driver.default_timeout.total_seconds())
     return UnitKind(
@@ -216,7 +216,7 @@ def _describe(driver: "Driver") -> UnitKind:
     )
 
 
-def _load_packages(api_version: str, packages: tuple[DriverPackage, ...]) -> "dict[str, Driver]":
+def _load_packages(api_version: str, packages: tuple[DriverPackage, ...]) -> dict[str, Driver]:
     from nyl.units.protocol import GuardedDriver, protocol_problems
 
     drivers: dict[str, Driver] = {}

@@ -41,10 +41,10 @@ class SourceProject:
     open_project: Callable[[], Project]
     """Returns the project, which is parsed only once."""
 
-    open_session: Callable[[], "RenderSession"]
+    open_session: Callable[[], RenderSession]
     """Returns the shared render session. The creator of the SourceProject closes it."""
 
-    open_publication: Callable[["Publication"], "PublishedFolder"]
+    open_publication: Callable[[Publication], PublishedFolder]
     """Reads a target's published tree again on every call."""
 
     open_tree: Callable[[], WholeTree]
@@ -54,30 +54,30 @@ class SourceProject:
     own_url: str | None
     """The URL of the project's repository without credentials, if it has one."""
 
-    committer: Callable[[], "CommitAuthor"]
+    committer: Callable[[], CommitAuthor]
     """Returns the commit identity and time. Raises NYL-COMMIT-IDENTITY-MISSING."""
 
-    incarnation: Callable[["Index"], Incarnation]
+    incarnation: Callable[[Index], Incarnation]
     """Looks up the unit that an index records as its owner."""
 
-    state_of: Callable[[str], "OwnerPlace | None"] = lambda _: None
+    state_of: Callable[[str], OwnerPlace | None] = lambda _: None
     """Returns an environment's state location, or None if it has no URL that is valid on every machine."""
 
-    exclusively: Callable[["Publication"], AbstractContextManager[object]] = nullcontext
+    exclusively: Callable[[Publication], AbstractContextManager[object]] = nullcontext
     """Locks a target's branch against pushes by other units in this process."""
 
-    check_project: Callable[["DeploymentTarget", "PublishedFolder"], None] = lambda _target, _published: None
+    check_project: Callable[[DeploymentTarget, PublishedFolder], None] = lambda _target, _published: None
     """Raises NYL-TREE-FOREIGN if another project published the tree."""
     clock: Clock = SystemClock()
 
-    checked_out: Callable[[], "SourceProject | None"] = lambda: None
+    checked_out: Callable[[], SourceProject | None] = lambda: None
     """Returns the project at the working tree's commit, which can be newer than a promoted or recorded source."""
 
-    peek_publication: Callable[["Publication"], "PublishedFolder | None"] = lambda _: None
+    peek_publication: Callable[[Publication], PublishedFolder | None] = lambda _: None
     """Returns a target's published tree as the command first read it, or None if it is not available quickly."""
 
     @cached_property
-    def session(self) -> "RenderSession":
+    def session(self) -> RenderSession:
         """The render session for the source commit."""
         return self.open_session()
 

@@ -16,14 +16,13 @@ import os
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from nyl.core.cache import Cache, CacheTable
 from nyl.core.canonical import digest
 from nyl.git.attributes import FilteredFiles, UnavailableFile
 from nyl.git.trees import TreeListing
 
-_T = TypeVar("_T")
 _MAX_SYMLINKS = 40
 _filtered_reads = ContextVar("filtered_reads", default=0)
 """Counts the reads of filtered files in this thread, so that `memoize` can detect them."""
@@ -72,7 +71,7 @@ class SourceTree:
 
     def with_entries(
         self, entries: TreeListing, read_blobs: Callable[[Iterable[str]], Mapping[str, bytes]]
-    ) -> "SourceTree":
+    ) -> SourceTree:
         """Return a tree with other entries and the same cache. Its `commit` is empty."""
         return SourceTree(entries, read_blobs, self._cache, "", self.filtered, self._private_blobs)
 
@@ -167,11 +166,11 @@ class SourceTree:
         by_oid = self._parse_blobs(namespace, unfiltered.values(), parser)
         return {path: by_oid[oid] if path in unfiltered else by_path[namespace, path] for path, oid in blobs.items()}
 
-    def remember(self, key: Hashable, compute: Callable[["SourceTree"], _T]) -> _T:
+    def remember[T](self, key: Hashable, compute: Callable[[SourceTree], T]) -> T:
         """Return `compute(self)`, kept in memory by `key`. All callers share the result."""
         if key not in self._remembered:
             self._remembered.setdefault(key, compute(self))
-        return cast(_T, self._remembered[key])
+        return cast(T, self._remembered[key])
 
     def memoize(self, namespace: str, key: Any, compute: Callable[[], Any]) -> Any:
         """Return `compute()`, cached on disk by commit and `key`. The key and the result must be JSON data."""

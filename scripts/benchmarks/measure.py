@@ -7,10 +7,9 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, TypeVar
+from typing import IO
 
 _LAUNCHER = Path(__file__).with_name("launcher.py")
-_Side = TypeVar("_Side")
 
 
 @dataclass(frozen=True)
@@ -74,7 +73,7 @@ def in_turns(one: Program, other: Program, rounds: int) -> tuple[Sample, Sample]
     return middle([each for each, _ in samples[1:]]), middle([each for _, each in samples[1:]])
 
 
-def rotated(sides: Sequence[_Side], round_number: int) -> list[_Side]:
+def rotated[Side](sides: Sequence[Side], round_number: int) -> list[Side]:
     """Return the order of the sides in a round. Each side goes first in turn."""
     first = round_number % len(sides)
     return [*sides[first:], *sides[:first]]

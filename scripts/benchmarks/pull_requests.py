@@ -36,7 +36,7 @@ def pull_request_against_release(bench: Bench) -> Iterator[Row]:
     yield _compare(bench, _PullRequest(current, roots, LARGE_ROOT), bench.release, released, 1.05)
 
 
-def _compare(bench: Bench, project: "_PullRequest", baseline_name: str, baseline: "_PullRequest", goal: float) -> Row:
+def _compare(bench: Bench, project: _PullRequest, baseline_name: str, baseline: _PullRequest, goal: float) -> Row:
     samples: dict[_PullRequest, list[Sample]] = {project: [], baseline: []}
     for number in range(bench.rounds):
         for each in rotated(list(samples), number):

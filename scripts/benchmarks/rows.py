@@ -31,7 +31,7 @@ class Row:
         """Whether the goal is met."""
         return self.figure <= self.goal
 
-    def off_page(self) -> "Row":
+    def off_page(self) -> Row:
         """Return a copy that the Performance page omits."""
         return replace(self, on_page=False)
 

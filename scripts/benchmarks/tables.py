@@ -20,7 +20,7 @@ def as_text(rows: Sequence[Row]) -> str:
     """Return aligned lines with each row's result, baseline, ratio and goal."""
     lines = [(row.job, row.value, _baseline(row), _ratio(row), _goal(row)) for row in rows]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-    return "\n".join("  " + "  ".join(map(str.ljust, line, widths)).rstrip() for line in lines)
+    return "\n".join("  " + "  ".join(map(str.ljust, line, widths, strict=False)).rstrip() for line in lines)
 
 
 def as_markdown(rows: Iterable[Row]) -> str:

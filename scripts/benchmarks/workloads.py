@@ -79,7 +79,7 @@ class NylWorld(Checkout):
         return cls(folder, executable, environ)
 
     @classmethod
-    def lay(cls, folder: Path, executable: Path, units: int, *, chain: int = 2, fields: str = "") -> "NylWorld":
+    def lay(cls, folder: Path, executable: Path, units: int, *, chain: int = 2, fields: str = "") -> NylWorld:
         """Create and push the project, and initialize its state.
 
         The units form dependency chains of length `chain`. `fields` is YAML to append to each unit's spec.
@@ -175,7 +175,7 @@ class Yardstick:
     environ: dict[str, str]
 
     @classmethod
-    def lay(cls, script: Path, folder: Path, units: int) -> "Yardstick":
+    def lay(cls, script: Path, folder: Path, units: int) -> Yardstick:
         """Lays the workload; nothing ran yet."""
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir(parents=True)

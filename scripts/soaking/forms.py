@@ -20,7 +20,7 @@ from tests.scenarios.lifecycle.refactorings import Refactorings
 from tests.support.faults.effects import EffectsWorld, Template
 from tests.support.process.forks import Forks
 
-Cases = Generator[tuple[str, list[str]], None, None]
+Cases = Generator[tuple[str, list[str]]]
 
 _EXAMPLES = 4
 """Sequences of the model in one case."""

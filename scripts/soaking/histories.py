@@ -9,13 +9,10 @@ from concurrent.futures import ProcessPoolExecutor
 from fnmatch import fnmatchcase
 from functools import cache, partial
 from pathlib import Path
-from typing import TypeVar
 
 from scripts.soaking.comparison import reason_to_skip
 from tests.scenarios.histories.enumeration import History, all_histories
 from tests.scenarios.histories.runner import Result, Runner
-
-T = TypeVar("T")
 
 
 def matching(patterns: Sequence[str]) -> list[History]:
@@ -41,7 +38,7 @@ def run_on_both(
     return _in_parallel(partial(_run_on_both, folder, release), histories, workers)
 
 
-def _in_parallel(
+def _in_parallel[T](
     run: Callable[[History], T], histories: Sequence[History], workers: int
 ) -> Iterator[tuple[History, T]]:
     # Histories that differ only in their follow-up share their first steps, so one worker runs them.
@@ -55,7 +52,7 @@ def _in_parallel(
         pool.shutdown(cancel_futures=True)
 
 
-def _run_group(run: Callable[[History], T], histories: Sequence[History]) -> list[T]:
+def _run_group[T](run: Callable[[History], T], histories: Sequence[History]) -> list[T]:
     return [run(history) for history in histories]
 
 

@@ -11,7 +11,7 @@ def positive(text: str) -> int:
     return int(text)
 
 
-def scratch_directory(parent: str | None = None) -> "tempfile.TemporaryDirectory[str]":
+def scratch_directory(parent: str | None = None) -> tempfile.TemporaryDirectory[str]:
     """Return a temporary directory in `parent`, or else in memory where possible."""
     memory = "/dev/shm" if Path("/dev/shm").is_dir() else None
     return tempfile.TemporaryDirectory(prefix="nyl-soak-", dir=parent or memory)

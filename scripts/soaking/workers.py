@@ -6,15 +6,13 @@ import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ProcessPoolExecutor, as_completed
 from pathlib import Path
-from typing import TypeVar
 
 from scripts.soaking.options import scratch_directory
 
-Case = TypeVar("Case")
-Result = TypeVar("Result")
 
-
-def play_all(play: Callable[[Path, Case], Result], cases: Iterable[Case], workers: int) -> Iterator[Result]:
+def play_all[Case, Result](
+    play: Callable[[Path, Case], Result], cases: Iterable[Case], workers: int
+) -> Iterator[Result]:
     """Yield each result when it is ready. A worker passes the same directory to all its calls of `play`."""
     with scratch_directory() as directory:
         # A forked worker would skip the exit handlers that stop its servers.
@@ -27,6 +25,6 @@ def play_all(play: Callable[[Path, Case], Result], cases: Iterable[Case], worker
             pool.shutdown(cancel_futures=True)
 
 
-def _play(play: Callable[[Path, Case], Result], directory: Path, case: Case) -> Result:
+def _play[Case, Result](play: Callable[[Path, Case], Result], directory: Path, case: Case) -> Result:
     tempfile.tempdir = str(directory)
     return play(directory / str(os.getpid()), case)

@@ -25,7 +25,7 @@ class Step:
         (tmp / "plan.md").write_text("# Plan\n")
         self.environ = clean_environment(tmp / "home") | {"GITHUB_TOKEN": TOKEN, "GITHUB_API_URL": server.address}
 
-    def event(self, name: str, payload: Any, **more: str) -> "Step":
+    def event(self, name: str, payload: Any, **more: str) -> Step:
         file = self.tmp / "event.json"
         file.write_text(json.dumps(payload))
         reported = variables(name, GITHUB_API_URL=self.server.address, GITHUB_EVENT_PATH=str(file), **more)

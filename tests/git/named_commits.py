@@ -23,7 +23,7 @@ class NamedCommits(dict[str, str]):
         self._store = new_bare_repository(directory / "store.git")
         self._writer = CommitWriter(self.open(self._store))
 
-    def add(self, commits: Mapping[str, Files], message: str = "") -> "NamedCommits":
+    def add(self, commits: Mapping[str, Files], message: str = "") -> NamedCommits:
         """Write commits, oldest first. The key `merge: left right` gives a commit's name and its parents."""
         names = []
         specs = []
@@ -36,7 +36,7 @@ class NamedCommits(dict[str, str]):
         self.update(zip(names, self._writer.write(specs), strict=True))
         return self
 
-    def add_snapshot(self, base: str) -> "NamedCommits":
+    def add_snapshot(self, base: str) -> NamedCommits:
         """Write `BASE-snapshot`, an empty commit that looks like one of --worktree."""
         return self.add({f"{base}-snapshot": {}}, f"Nyl-Worktree-Base: {self[base]}")
 

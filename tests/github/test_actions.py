@@ -116,7 +116,7 @@ class Shown:
         self.groups = UnitGroups(lambda: next(known))
         self.lines: list[str] = []
 
-    def of(self, *events: Event) -> "Shown":
+    def of(self, *events: Event) -> Shown:
         for event in events:
             self.lines += self.groups.arrange(event, reported(event))
         return self

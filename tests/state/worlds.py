@@ -101,10 +101,10 @@ class Runner:
         )
         self.store = StateStore(self.parts, self.environment, self.location)
 
-    def at(self, location: StateLocation, environment: str = "dev") -> "Runner":
+    def at(self, location: StateLocation, environment: str = "dev") -> Runner:
         return replace(self, location=location, environment=environment)
 
-    def init(self) -> "Runner":
+    def init(self) -> Runner:
         self.store.initialize(InitRequest(IDENTITY, "alice@host", "0.1.0"))
         return self
 

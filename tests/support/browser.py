@@ -13,7 +13,7 @@ _FLAGS = [f"--disable-{name}" for name in ("gpu", "quic", "background-networking
 
 
 @contextmanager
-def chromium() -> "Iterator[Browser]":
+def chromium() -> Iterator[Browser]:
     program = tools.tool("chromium", "run `scripts/tools --system`")
     from playwright.sync_api import sync_playwright
 

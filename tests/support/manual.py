@@ -80,7 +80,7 @@ def steps(page: str) -> Iterator[Step]:
 
 def transcript_steps(text: str) -> Iterator[Step]:
     parts = _PROMPT.split(text)
-    return map(Step, parts[1::2], parts[2::2])
+    return map(Step, parts[1::2], parts[2::2], strict=False)
 
 
 def follow(tmp_path: Path, *parts: str | Step, environ: Mapping[str, str] | None = None) -> str:

@@ -48,7 +48,7 @@ class Comparison(Struct, frozen=True):
 
     markdown: str
     differs: bool = False
-    requests: "Mapping[int, Comparison]" = {}
+    requests: Mapping[int, Comparison] = {}
     """A separate note for each pull request, by number."""
 
 

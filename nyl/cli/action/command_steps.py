@@ -133,7 +133,7 @@ def _is_superseded(inputs: ActionInputs, process: Surroundings) -> bool:
 
 
 def run_with_reports(
-    inputs: ActionInputs, files: ReportFiles, process: Surroundings, seen_lookup: "SeenLookup | None" = None
+    inputs: ActionInputs, files: ReportFiles, process: Surroundings, seen_lookup: SeenLookup | None = None
 ) -> Exit:
     """Run the command that the inputs describe. It writes its report to `files`."""
     export_token(inputs)

@@ -40,8 +40,8 @@ def command(
     stats: bool,
     detailed_exitcode: bool,
     output: str,
-    targets: "Sequence[Target]",
-) -> "Exit":
+    targets: Sequence[Target],
+) -> Exit:
     """Compare the working tree's manifests with the published ones.
 
     Prints a unified diff of each file that publishing would add, change or remove, including files edited outside nyl.

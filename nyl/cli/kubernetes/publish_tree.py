@@ -28,10 +28,10 @@ def command(
     refresh: bool,
     no_cache: bool,
     force: bool,
-    author: "Identity | None",
+    author: Identity | None,
     output: str,
-    targets: "Sequence[Target]",
-) -> "Exit":
+    targets: Sequence[Target],
+) -> Exit:
     """Render the manifests at HEAD and publish them as one commit on the target's branch.
 
     Requires a clean working tree, except for carry files. Does not publish if the manifests are unchanged or another

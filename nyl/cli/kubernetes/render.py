@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 @release_options
 @output_option
 @report_option
-def command(output: str, targets: "Sequence[Target]", **options: Any) -> "Exit":
+def command(output: str, targets: Sequence[Target], **options: Any) -> Exit:
     """Print the manifests of the Release in FILE as YAML, including its Namespaces.
 
     With --target, the output matches what the target publishes unless you override inputs. Without it, `values` is

@@ -32,8 +32,8 @@ if TYPE_CHECKING:
 @output_option
 @report_option
 def command(
-    tree: TreeChoice, output_dir: Path, check_only: bool, force: bool, output: str, targets: "Sequence[Target]"
-) -> "Exit":
+    tree: TreeChoice, output_dir: Path, check_only: bool, force: bool, output: str, targets: Sequence[Target]
+) -> Exit:
     """Write a target's manifests to a directory, under the target's path prefix.
 
     Writes only changed files that the target owns. If files were edited outside nyl, lists them and fails.

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 @click.option("--prune", is_flag=True, help="Remove vendored files that no target uses.")
 @click.option("--refresh", is_flag=True, help="Download all sources again.")
 @output_option
-def command(check_only: bool, prune: bool, refresh: bool, output: str) -> "Exit":
+def command(check_only: bool, prune: bool, refresh: bool, output: str) -> Exit:
     """Copy the charts, remote manifests and Git sources that targets use into the project.
 
     Set the directory under [vendor] in nyl.toml. Files that are already vendored are reused.
@@ -36,7 +36,7 @@ def command(check_only: bool, prune: bool, refresh: bool, output: str) -> "Exit"
     return run_leased(lambda workspace: vendor(workspace, request), view, OPERATION)
 
 
-def _text(report: "Report") -> str:
+def _text(report: Report) -> str:
     from nyl.core.exits import Exit
     from nyl.kubernetes.sources.downloads import title_of
 

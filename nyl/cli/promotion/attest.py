@@ -69,10 +69,10 @@ def command(
     approved_by: tuple[str, ...],
     approval_source: str | None,
     wait_lease: timedelta | None,
-    author: "Identity | None",
+    author: Identity | None,
     output: str,
-    targets: "tuple[Target, ...]",
-) -> "Exit":
+    targets: tuple[Target, ...],
+) -> Exit:
     """Record the result of an external test or review for a deployed unit or environment.
 
     A pass counts until the unit, or any of the environment's units, runs again. A fail blocks promotions until that

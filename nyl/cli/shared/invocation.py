@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from itertools import chain, count
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -50,8 +50,6 @@ from nyl.report.text import without_streamed_output
 
 if TYPE_CHECKING:
     from nyl.engine.run.state_operations import StateOperation
-
-_Request = TypeVar("_Request", ReconcileRequest, TeardownRequest)
 
 
 class Finished(Struct, frozen=True):
@@ -90,7 +88,9 @@ class _DiagnosticCollector(Struct):
             self.listener(event)
 
 
-UnitOperation = Callable[[Workspace, _Request, ApproverLookup | None], Report]
+type UnitOperation[RequestT: (ReconcileRequest, TeardownRequest)] = Callable[
+    [Workspace, RequestT, ApproverLookup | None], Report
+]
 """An engine function such as `reconcile` or `tear_down`."""
 
 
@@ -191,7 +191,9 @@ def run_units(act: Callable[[Workspace], Report], kind: ReportKind, view: View) 
         return run_operation(on_trusted_checkout(reporting_approvers(act)), kind, view, cancellation=cancellation)
 
 
-def run_unit_operation(act: UnitOperation[_Request], request: _Request, kind: ReportKind, view: View) -> Exit:
+def run_unit_operation[RequestT: (ReconcileRequest, TeardownRequest)](
+    act: UnitOperation[RequestT], request: RequestT, kind: ReportKind, view: View
+) -> Exit:
     """Run the request and print its report. In GitHub Actions, look up the approvers."""
     return run_units(lambda workspace: act(workspace, request, reviewer_lookup(workspace)), kind, view)
 
@@ -232,7 +234,7 @@ def run_leased(act: Callable[[Workspace], Report], view: View, operation: str) -
         return run_operation(act, ReportKind.OPERATION, view, operation, cancellation)
 
 
-def run_state_operation(operation: "StateOperation", act: Callable[[Workspace], Report], output: str) -> Exit:
+def run_state_operation(operation: StateOperation, act: Callable[[Workspace], Report], output: str) -> Exit:
     """Run a leased operation and print its report in the `-o` format."""
     return run_leased(act, View(Form(output), environment=operation.environment), operation.name)
 

@@ -39,7 +39,7 @@ def commit_id_value(text: str) -> str:
     return text
 
 
-def author_value(text: str) -> "Identity":
+def author_value(text: str) -> Identity:
     """Parse `Name <email>`."""
     from nyl.git.config import Identity
 
@@ -61,7 +61,7 @@ def labels_value(text: str) -> dict[str, str]:
     return labels
 
 
-def target_value(text: str, html: bool = False) -> "Target":
+def target_value(text: str, html: bool = False) -> Target:
     """Parse `json:PATH`, `markdown:PATH` or `summary:PATH`, and with `html` also `html:PATH`."""
     from nyl.report.report_files import Target, TargetForm
 

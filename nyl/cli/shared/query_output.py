@@ -7,7 +7,7 @@ is the name that a JSON report gives to the command.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from nyl.cli.shared.invocation import run_operation
 from nyl.cli.shared.output import Form
@@ -20,18 +20,16 @@ from nyl.report.documents import json_text, report_document
 from nyl.report.listings import listing_text, plain_data
 from nyl.report.terminal import lines
 
-_Result = TypeVar("_Result")
 
-
-def show(
+def show[ResultT](
     operation: str,
     output: str,
-    find: Callable[[Workspace], _Result],
-    as_details: Callable[[_Result], dict[str, Any]],
-    as_text: Callable[[_Result], str],
+    find: Callable[[Workspace], ResultT],
+    as_details: Callable[[ResultT], dict[str, Any]],
+    as_text: Callable[[ResultT], str],
 ) -> Exit:
     """Print the result of `find` as text, or as the `details` of a JSON report."""
-    results: list[_Result] = []  # stays empty if `find` raises an error
+    results: list[ResultT] = []  # stays empty if `find` raises an error
 
     def act(workspace: Workspace) -> Report:
         result = find(workspace)
@@ -42,17 +40,17 @@ def show(
     return run_operation(act, ReportKind.OPERATION, view, operation)
 
 
-def show_described(
+def show_described[ResultT](
     operation: str,
     output: str,
-    find: Callable[[Workspace], _Result],
-    as_details: Callable[[_Result], dict[str, Any]],
-    as_text: Callable[[_Result, Facts | None], str],
-    describe: Callable[[Workspace, _Result], Facts],
+    find: Callable[[Workspace], ResultT],
+    as_details: Callable[[ResultT], dict[str, Any]],
+    as_text: Callable[[ResultT, Facts | None], str],
+    describe: Callable[[Workspace, ResultT], Facts],
 ) -> Exit:
     """Like `show`, but on a terminal `as_text` also receives commit subjects, tags and authors from `describe`."""
 
-    def find_described(workspace: Workspace) -> tuple[_Result, Facts | None]:
+    def find_described(workspace: Workspace) -> tuple[ResultT, Facts | None]:
         result = find(workspace)
         facts = describe(workspace, result) if View(Form(output)).is_interactive else None
         return result, facts

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 class StepContext(NamedTuple):
     """A command finds this in the `obj` of its Click context, which is None outside the Action."""
 
-    seen_lookup: "SeenLookup | None" = None
+    seen_lookup: SeenLookup | None = None
     """With this, a reconcile loses only the data that a person has seen in a plan."""
-    restoration: "Restoration | None" = None
+    restoration: Restoration | None = None
     """The units that the operation `rollback` restores, if it has the input `unit`."""

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from functools import wraps
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 from msgspec import Struct
@@ -18,8 +18,6 @@ if TYPE_CHECKING:
     from nyl.kubernetes.declared.session import RenderOptions
     from nyl.report.report_files import Target
 
-_Result = TypeVar("_Result")
-_Function = TypeVar("_Function", bound=Callable[..., Any])
 _RELEASE = (
     click.argument("file", type=click.Path(path_type=Path), metavar="FILE"),
     single_option(
@@ -69,7 +67,7 @@ class TreeChoice(Struct, frozen=True):
     no_cache: bool
 
     @property
-    def options(self) -> "RenderOptions":
+    def options(self) -> RenderOptions:
         """The render options."""
         from nyl.kubernetes.declared.session import RenderOptions
 
@@ -89,17 +87,17 @@ context_option = single_option(
 _TREE = (target_option, offline_option, refresh_option, no_cache_option)
 
 
-def tree_options(function: Callable[..., _Result]) -> Callable[..., _Result]:
+def tree_options[ResultT](function: Callable[..., ResultT]) -> Callable[..., ResultT]:
     """Add `--target`, `--offline`, `--refresh` and `--no-cache`, passed as `tree`."""
 
     @wraps(function)
-    def wrapper(*, target: str | None, offline: bool, refresh: bool, no_cache: bool, **others: Any) -> _Result:
+    def wrapper(*, target: str | None, offline: bool, refresh: bool, no_cache: bool, **others: Any) -> ResultT:
         return function(tree=TreeChoice(target, offline, refresh, no_cache), **others)
 
     return with_options(wrapper, _TREE)
 
 
-def release_options(function: _Function) -> _Function:
+def release_options[Function: Callable[..., Any]](function: Function) -> Function:
     """Add the argument and options that `release_request` takes."""
     return with_options(function, _RELEASE)
 
@@ -114,7 +112,7 @@ def release_request(
     kinds: Sequence[str],
     offline: bool,
     context: str | None = None,
-) -> "ReleaseRequest":
+) -> ReleaseRequest:
     """Build the request. Raises a usage error for conflicting options."""
     if group is not None and target is None:
         raise click.UsageError("--application-group requires --target.")
@@ -127,14 +125,14 @@ def release_request(
     return ReleaseRequest(file, target, options, inputs, inputs_file, group, defaults_only, kinds, context)
 
 
-def text_view(output: str, targets: "Sequence[Target]") -> "View":
+def text_view(output: str, targets: Sequence[Target]) -> View:
     """Return a view that prints `details.text`, escaping control characters on a terminal only."""
     from nyl.cli.shared.output import Form
     from nyl.cli.shared.view import View
     from nyl.core.streams import print_utf8, stdout_is_a_terminal
     from nyl.report.terminal import lines
 
-    def text(report: "Report") -> str:
+    def text(report: Report) -> str:
         content = str(report.details.get("text", ""))
         return "".join(f"{line}\n" for line in lines(content)) if stdout_is_a_terminal() else content
 

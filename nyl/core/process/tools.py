@@ -58,7 +58,7 @@ def is_noexec(path: Path) -> bool:
         return False
 
 
-def _start(call: ToolCall, stack: ExitStack) -> "tuple[subprocess.Popen[bytes], int, int | None]":  # noqa: TID251
+def _start(call: ToolCall, stack: ExitStack) -> tuple[subprocess.Popen[bytes], int, int | None]:  # noqa: TID251
     """Return the started tool and the read ends of its stdout and stderr. Stderr is None if it goes to stdout.
 
     The read ends stay open until `stack` closes. So does the watchdog, which supervises the tool if nyl is killed.

@@ -6,7 +6,7 @@
 
 import threading
 from collections.abc import Callable, Collection, Generator, Mapping, Set
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from nyl.core.process.cancellation import CancellationToken
 
@@ -15,13 +15,11 @@ if TYPE_CHECKING:
     from queue import SimpleQueue
 
 
-T = TypeVar("T")
-
-Job = Generator[None, Any, T]
+type Job[T] = Generator[None, Any, T]
 """A generator that `WorkerPool.run` drives. Each `yield` waits for one of the job's tasks, and receives its Future."""
 
 
-class Background(Generic[T]):
+class Background[T]:
     """A task that starts immediately in a thread. Avoids the import cost of `concurrent.futures`."""
 
     def __init__(self, work: Callable[[], T]) -> None:
@@ -71,7 +69,7 @@ class WorkerPool:
         """The job's name for each task that is queued, running, or finished but not yet passed to its job."""
         self._current_job = ""
 
-    def run(
+    def run[T](
         self,
         jobs: Mapping[str, Job[T]],
         needs: Mapping[str, Set[str]] | None = None,
@@ -107,7 +105,7 @@ class WorkerPool:
             for job in jobs.values():
                 job.close()
 
-    def map(
+    def map[T](
         self,
         task_of: Callable[[str], Callable[[], T]],
         names: Collection[str],
@@ -133,7 +131,7 @@ class WorkerPool:
             sorter.done(name_of[finished_task])
         return {name_of[task]: task.result() for task in sorted(name_of, key=name_of.__getitem__)}
 
-    def _next_job(self, unstarted: dict[str, set[str]], done: Set[str]) -> "tuple[str, Future[Any] | None]":
+    def _next_job(self, unstarted: dict[str, set[str]], done: Set[str]) -> tuple[str, Future[Any] | None]:
         """Return `(job, None)` if a job can start. Otherwise wait for a task to finish, and return `(job, task)`."""
         if len(self._job_of_task) < self._size:
             for name, needs in unstarted.items():
@@ -143,7 +141,7 @@ class WorkerPool:
         task = self._finished_tasks.get()
         return self._job_of_task.pop(task), task
 
-    def _submit(self, work: Callable[[], T]) -> "Future[T]":
+    def _submit[T](self, work: Callable[[], T]) -> Future[T]:
         if self._threads is None:
             from concurrent.futures import ThreadPoolExecutor
             from queue import SimpleQueue

@@ -306,7 +306,7 @@ def find_line(data: bytes, index: int, pointer: str) -> int:
     """
     try:
         node = next(islice(yaml.compose_all(data.decode("utf-8-sig"), Loader=yaml.CSafeLoader), index, None), None)
-    except (yaml.YAMLError, UnicodeDecodeError, RecursionError):
+    except yaml.YAMLError, UnicodeDecodeError, RecursionError:
         return 0
     line = node.start_mark.line + 1 if node is not None else 0
     for token in split(pointer):

@@ -95,7 +95,7 @@ def _owners_by_state(proposals: Sequence[ProposedUnit], existing: Sequence[Terra
 
 
 def _with_consumers_disabled(
-    proposals: Sequence[ProposedUnit], graph: "_Graph", existing: Sequence[TerraformStateOwner]
+    proposals: Sequence[ProposedUnit], graph: _Graph, existing: Sequence[TerraformStateOwner]
 ) -> list[ProposedUnit]:
     """Disable the units that depend on a disabled unit, directly or indirectly."""
     units = list(proposals)

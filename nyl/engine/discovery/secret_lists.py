@@ -137,7 +137,7 @@ def _parse(workflow: bytes) -> yaml.Node | None:
     try:
         # Without a final newline, `_lines` would omit the last line of the last block.
         node: yaml.Node | None = yaml.compose(workflow + b"\n", Loader=yaml.BaseLoader)
-    except (yaml.YAMLError, RecursionError):
+    except yaml.YAMLError, RecursionError:
         return None
     return node
 

@@ -53,12 +53,12 @@ class Plannable(Struct, frozen=True):
     unit: CheckedUnit
     place: UnitCheckouts
     """The checkouts in which the driver runs."""
-    plan: "Callable[[UnitContext], PlanOutcome]"
+    plan: Callable[[UnitContext], PlanOutcome]
     spec: Mapping[str, Any] | None = None
     """The resolved spec of an execution."""
-    request_claims: Callable[["UnitExecutor"], object] | None = None
+    request_claims: Callable[[UnitExecutor], object] | None = None
     """Claims the unit's resources in memory, so that the plan reports a conflict with another unit as a run would."""
-    policy_subject: "Project | DesiredUnit | None" = None
+    policy_subject: Project | DesiredUnit | None = None
     """Declares the policies that check the plan: the project, or for a teardown the recorded unit. None skips them."""
     receipt: ReceiptFacts | None = None
     """The unit's last receipt."""
@@ -86,14 +86,14 @@ def plannable_execution(survey: Survey, unit: CheckedUnit, resolution: Resolutio
     receipt = replace(survey.ledger.facts_of(unit.name), drifted=resolution.decision.restores)
     spec = resolution.resolved_spec or {}
 
-    def run_plan(context: "UnitContext") -> PlanOutcome:
+    def run_plan(context: UnitContext) -> PlanOutcome:
         from nyl.units.execution import plan
 
         context.fingerprint = resolution.inputs.fingerprint if resolution.inputs else None
         context.execution_key = resolution.key or ""
         return plan(unit.driver, unit.resolved(prepared.name, spec), context, receipt)
 
-    def request_claims(executor: "UnitExecutor") -> None:
+    def request_claims(executor: UnitExecutor) -> None:
         facts = RunFacts.dry_run(prepared.name, prepared.source)
         document = desired_document(facts, unit, resolution, survey.ledger.desired_of(unit.name))
         executor.claims.request(document, Work.EXECUTION, survey.ledger, facts.source_commit)
@@ -143,13 +143,13 @@ def _plannable_teardown(loaded: RecordedUnit | NylError, deletions: Deletions) -
     document = loaded.document
     receipt = deletions.ledger.facts_of(unit.name)
 
-    def run_plan(context: "UnitContext") -> PlanOutcome:
+    def run_plan(context: UnitContext) -> PlanOutcome:
         from nyl.units.execution import plan_teardown
 
         resolved = unit.resolved(document.unit.environment, document.resolved_spec)
         return plan_teardown(unit.driver, resolved, context, receipt)
 
-    def request_claims(executor: "UnitExecutor") -> None:
+    def request_claims(executor: UnitExecutor) -> None:
         from nyl.engine.execution.drivers.new_claims import ClaimFinder
 
         commit = deletions.removals.facts.source_commit

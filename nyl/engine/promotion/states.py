@@ -93,17 +93,17 @@ class SettledVersions:
         self._states: dict[str, SettledVersion | None] = {}
         self._announced: dict[str, AnnouncedFailure | None] = {}
 
-    def __iter__(self) -> Iterator["SettledVersion"]:
+    def __iter__(self) -> Iterator[SettledVersion]:
         return filter(None, map(self._state, self.desired))
 
     @cached_property
-    def current(self) -> "SettledVersion | None":
+    def current(self) -> SettledVersion | None:
         """The version that the environment has now, if it is settled."""
         settled = self.snapshot.settled
         newest = next(iter(self), None) if settled else None
         return newest if newest and newest.settled == settled else None
 
-    def named(self, desired_commit: str) -> "SettledVersion | None":
+    def named(self, desired_commit: str) -> SettledVersion | None:
         """Return the version of a full or abbreviated desired commit, at any age."""
         revision = next((revision for revision in self.desired if revision.commit.startswith(desired_commit)), None)
         return self._state(revision) if revision else None
@@ -138,12 +138,12 @@ class SettledVersions:
         scope = entry.get("unit", ENVIRONMENT_SCOPE)
         return AnnouncedFailure(scope, entry["name"], revision.trailers[SOURCE_COMMIT], result)
 
-    def _state(self, revision: Revision) -> "SettledVersion | None":
+    def _state(self, revision: Revision) -> SettledVersion | None:
         if revision.commit not in self._states:
             self._states[revision.commit] = self._version_started_by(revision)
         return self._states[revision.commit]
 
-    def _version_started_by(self, revision: Revision) -> "SettledVersion | None":
+    def _version_started_by(self, revision: Revision) -> SettledVersion | None:
         record = self._record_if_settled(revision)
         # An older nyl release may have changed the source commit without clearing `settled`.
         if record is None or record.settled is None or record.settled.source_commit != record.source_commit:

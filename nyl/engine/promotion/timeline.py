@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cache
 from itertools import count, islice
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import Struct
 
@@ -26,7 +26,6 @@ from nyl.state.storage.codec import Codec, Origin
 from nyl.state.storage.history import TransitionCommit, walk
 from nyl.state.storage.reader import StoredFile
 
-_T = TypeVar("_T")
 _parse_path = cache(StatePaths.parse)
 
 
@@ -145,7 +144,7 @@ class RevisionReader:
     _blob_contains: dict[tuple[str, bytes], bool] = field(default_factory=dict)
     _changes_by_commit: dict[str, frozenset[str]] = field(default_factory=dict)
 
-    def read(self, kind: Codec[_T], revision: Revision, path: str, containing: bytes = b"") -> _T | None:
+    def read[T](self, kind: Codec[T], revision: Revision, path: str, containing: bytes = b"") -> T | None:
         """Return a document; None if its file does not exist or lacks the text `containing`."""
         origin = Origin(revision.commit, path)
         if origin not in self._blob_by_file:
@@ -153,7 +152,7 @@ class RevisionReader:
         blob = self._blob_by_file[origin]
         return self.read_many(kind, {path: StoredFile(origin, blob)}, containing).get(path) if blob else None
 
-    def read_many(self, kind: Codec[_T], files: Mapping[str, StoredFile], containing: bytes = b"") -> dict[str, _T]:
+    def read_many[T](self, kind: Codec[T], files: Mapping[str, StoredFile], containing: bytes = b"") -> dict[str, T]:
         """Return the documents whose files have the text `containing`, without parsing the others."""
         documents = self.access.documents
         if containing:

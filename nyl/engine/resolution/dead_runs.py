@@ -62,7 +62,7 @@ def _is_newer_than_state(ref: RunRef, snapshot: StateSnapshot) -> bool:
     return False
 
 
-def read_state_or_wait_for_import(store: StateStore, now: Instant, take: Callable[[], "Session"]) -> StateSnapshot:
+def read_state_or_wait_for_import(store: StateStore, now: Instant, take: Callable[[], Session]) -> StateSnapshot:
     """Read the state once it lacks no results of a dead run. A run that may still be alive is ignored.
 
     A command that cannot import dead runs is refused the lease until another command has imported them. `take` requests

@@ -20,7 +20,7 @@ from nyl.git.merges import fetch_merge_base
 from nyl.project.resources import EnvironmentSource
 
 
-def check_spec_source(spec_source: "SpecSourceHistory", comparison: SourceComparison) -> Diagnostic | None:
+def check_spec_source(spec_source: SpecSourceHistory, comparison: SourceComparison) -> Diagnostic | None:
     """Raise NYL-SOURCE-SUPERSEDED if a branch has a newer `spec.source`, and the job would undo its deployment.
 
     `comparison.commit` is the job's source commit (`v5`), and `comparison.deployed.commit` is the deployed one (`v4`).
@@ -44,7 +44,7 @@ def check_spec_source(spec_source: "SpecSourceHistory", comparison: SourceCompar
     return warning
 
 
-def _may_undo_newer_spec_source(spec_source: "SpecSourceHistory", comparison: SourceComparison) -> bool:
+def _may_undo_newer_spec_source(spec_source: SpecSourceHistory, comparison: SourceComparison) -> bool:
     # If the checkout has a revision or a commit, even an upgrade may undo a newer pin, as with `v5` and `v4` above.
     if spec_source.declared.revision or spec_source.declared.commit:
         return True

@@ -57,7 +57,7 @@ class ProducerReceipt(Struct, frozen=True):
     needs_approval: bool = False
     """Whether `--reapply` needs an approval to repeat its tests."""
 
-    def with_retest_options(self, unit: CheckedUnit) -> "ProducerReceipt":
+    def with_retest_options(self, unit: CheckedUnit) -> ProducerReceipt:
         """Set `verifiable` and `needs_approval`, which select the command that a waiting consumer's warning prints."""
         if not unit.rendered.attestations:
             return self
@@ -77,7 +77,7 @@ class ProducerReceipt(Struct, frozen=True):
         try:
             # An image's earlier tags are left out, so that it has the same value after a rollback as before.
             return get(without_earlier_tags(self.artifact(unit, artifact)), reference.artifact_pointer)
-        except (KeyError, ValueError):  # a pointer from the command line may be invalid
+        except KeyError, ValueError:  # a pointer from the command line may be invalid
             raise _unresolved(reference, "the artifact has no value at that pointer") from None
 
 
@@ -99,7 +99,7 @@ class Unavailable(Struct, frozen=True):
     """This command has just deployed or planned `shared`, and `reason` is from that `UpstreamOutcome`."""
 
     @classmethod
-    def in_same_environment(cls, producer: str, why: str) -> "Unavailable":
+    def in_same_environment(cls, producer: str, why: str) -> Unavailable:
         """Describe a producer that has yet to run. `Awaited` lets a report list several such producers together."""
         return cls(Clauses(Awaited(producer, why)))
 
@@ -119,7 +119,7 @@ class UpstreamOutcome(Struct, frozen=True):
     """The reason, if the whole environment failed."""
 
     @classmethod
-    def failed(cls, environment: str, error: NylError) -> "UpstreamOutcome":
+    def failed(cls, environment: str, error: NylError) -> UpstreamOutcome:
         """Build the outcome in which no unit can be read."""
         return cls(failure=f"environment {environment} failed: {error.diagnostic.message}")
 

@@ -36,7 +36,7 @@ _TRIES = 5
 """How often to try a push while other commands keep changing the lease or the run ref."""
 
 
-def restore_saved_runs(store: StateStore, copies: "SavedRuns", identity: Identity) -> None:
+def restore_saved_runs(store: StateStore, copies: SavedRuns, identity: Identity) -> None:
     """Push the clone's saved runs and delete them from the clone. Runs that belong to another state are skipped."""
     for saved in copies.load():
         snapshot = store.read()
@@ -48,7 +48,7 @@ def restore_saved_runs(store: StateStore, copies: "SavedRuns", identity: Identit
             copies.discard(saved.run.record.run)
 
 
-def restore_run(store: StateStore, saved: "SavedRun", identity: Identity) -> None:
+def restore_run(store: StateStore, saved: SavedRun, identity: Identity) -> None:
     """Push a saved run from a file. Raises NYL-RECOVER-REFUSED if it belongs to another state."""
     snapshot = store.read()
     error = _wrong_state_error(store, saved, snapshot)
@@ -57,7 +57,7 @@ def restore_run(store: StateStore, saved: "SavedRun", identity: Identity) -> Non
     _push_saved_run(store, saved, snapshot, identity)
 
 
-def _wrong_state_error(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot) -> NylError | None:
+def _wrong_state_error(store: StateStore, saved: SavedRun, snapshot: StateSnapshot) -> NylError | None:
     """Return the error for a saved run whose results belong in another state, or None."""
     record = saved.run.record
     environment = snapshot.environment
@@ -76,13 +76,13 @@ def _wrong_state_error(store: StateStore, saved: "SavedRun", snapshot: StateSnap
     return NylError(Code.RECOVER_REFUSED, message, fix, environment=environment)
 
 
-def _is_of_other_state(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot) -> bool:
+def _is_of_other_state(store: StateStore, saved: SavedRun, snapshot: StateSnapshot) -> bool:
     if saved.state_initialized_at != snapshot.record.initialized_at:
         return True
     return is_foreign(saved.run.record, store.refs.location, snapshot.record)
 
 
-def _push_saved_run(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot, identity: Identity) -> bool:
+def _push_saved_run(store: StateStore, saved: SavedRun, snapshot: StateSnapshot, identity: Identity) -> bool:
     """Push a saved run, and return whether that run has ended."""
     store.check_project(snapshot)
     latest = _push_with_retries(store, saved.run, snapshot, identity)

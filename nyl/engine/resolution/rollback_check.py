@@ -62,7 +62,7 @@ def check_rollback(comparison: SourceComparison, revision: str | None) -> Diagno
     raise comparison.superseded_error(rollback, comparison.ancestry.commit, _next_step(comparison, branch))
 
 
-def _branch_rollback(comparison: SourceComparison, branch: "_SourceBranch") -> Rollback | None:
+def _branch_rollback(comparison: SourceComparison, branch: _SourceBranch) -> Rollback | None:
     """Reject a source commit that is behind its branch, and lacks a commit of that branch that is deployed."""
     # A commit that is not behind is allowed, so that users can switch branches or rewrite history.
     if not branch.missing_tips:
@@ -74,7 +74,7 @@ def _branch_rollback(comparison: SourceComparison, branch: "_SourceBranch") -> R
     return Rollback.OLDER if comparison.ancestry.is_source_older else Rollback.DIVERGED
 
 
-def _protected_checkout_rollback(comparison: SourceComparison, branch: "_SourceBranch") -> Rollback | None:
+def _protected_checkout_rollback(comparison: SourceComparison, branch: _SourceBranch) -> Rollback | None:
     """Like `_branch_rollback`, but reject an ancestor of the deployed commit even after a force push."""
     workspace = comparison.workspace
     is_offline_full_clone = workspace.is_local and not workspace.repository.is_shallow
@@ -93,7 +93,7 @@ def _protected_checkout_rollback(comparison: SourceComparison, branch: "_SourceB
     return _branch_rollback(comparison, branch)
 
 
-def _any_checkout_rollback(comparison: SourceComparison, branch: "_SourceBranch") -> Rollback | None:
+def _any_checkout_rollback(comparison: SourceComparison, branch: _SourceBranch) -> Rollback | None:
     """Like `_branch_rollback`, for a checkout that may be on any branch, or detached."""
     # With --local, the known tips may be outdated, so warn about a missing history in any case.
     if comparison.workspace.is_local and comparison.ancestry.is_unavailable:
@@ -106,7 +106,7 @@ def _any_checkout_rollback(comparison: SourceComparison, branch: "_SourceBranch"
     return _detached_job_rollback(comparison, branch)
 
 
-def _detached_job_rollback(comparison: SourceComparison, branch: "_SourceBranch") -> Rollback | None:
+def _detached_job_rollback(comparison: SourceComparison, branch: _SourceBranch) -> Rollback | None:
     # If the commit is no branch's tip, as in the rerun of an old job, reject only an ancestor of the deployed commit.
     if not branch.is_at_branch:
         if comparison.ancestry.is_unavailable:

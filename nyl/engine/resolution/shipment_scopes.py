@@ -59,7 +59,7 @@ class ShipmentScopes:
             own_files = {path for unit in units for path in _own_files(prepared, unit)}
             producers = [producer for unit in units for producer in _outside_producers(prepared, unit)]
             return self._scope(own_files | self._files_behind(producers))
-        except (NylError, _UnknownFilesError):
+        except NylError, _UnknownFilesError:
             return None
 
     def of_environment(
@@ -68,7 +68,7 @@ class ShipmentScopes:
         """Return the scope of all declared and `recorded` units but the `skipped` ones, for a list without a plan."""
         try:
             units = {*self._prepared(environment).units, *recorded}
-        except (NylError, _UnknownFilesError):
+        except NylError, _UnknownFilesError:
             return None
         return self.of_units(environment, units.difference(skipped))
 
@@ -82,7 +82,7 @@ class ShipmentScopes:
                 if not _is_read_only_by(target, held, path.name, value)
             ]
             return self._scope({path.location.file} | self._files_behind(producers))
-        except (NylError, _UnknownFilesError):
+        except NylError, _UnknownFilesError:
             return None
 
     def _prepare(self, environment: str) -> PreparedEnvironment:

@@ -27,7 +27,7 @@ _SELF_EXPLANATORY = frozenset({Code.RUN_CANCELLED, Code.LEASE_LOST})
 """Errors whose messages already explain what happened to the results."""
 
 
-def end_early(session: Session, environment: str, run_ref: str, outcome: RunOutcome) -> "EarlyEnd":
+def end_early(session: Session, environment: str, run_ref: str, outcome: RunOutcome) -> EarlyEnd:
     """Save the results on the run ref for the next run, and release the lease without a transition."""
     release_error: NylError | None = None
     try:

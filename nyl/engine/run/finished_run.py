@@ -74,10 +74,10 @@ class FinishedRun(Struct, frozen=True, dict=True):
     """The pause, and the rollback or hotfix commit that --source deployed, before and after the run."""
     own_inputs_digests: Mapping[str, str | None] = {}
     """For each unit whose plan was stopped, the digest of its spec and files, without its producers' values."""
-    original: "FinishedRun | None" = None
+    original: FinishedRun | None = None
     """For a result of `with_ledger`, the run whose rows it keeps."""
 
-    def with_ledger(self, ledger: Ledger) -> "FinishedRun":
+    def with_ledger(self, ledger: Ledger) -> FinishedRun:
         """Return this run with a ledger that has further changes. The rows still describe what the run did."""
         deletions = replace(self.deletions, ledger=ledger)
         return replace(self, ledger=ledger, deletions=deletions, original=self.original or self)

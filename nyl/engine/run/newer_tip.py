@@ -62,7 +62,7 @@ def check_tip(
     removals: Removals,
     slots: SlotPool | None,
     limits: RunLimits,
-) -> "NewerTip | None":
+) -> NewerTip | None:
     """Return the newer tip if a run with work is behind it. Raises NYL-SOURCE-SUPERSEDED.
 
     `own` evaluates the units' inputs at the source commit. `resolver` has the status of the declared units, and

@@ -109,7 +109,7 @@ def operate_on(workspace: Workspace, store: StateStore, operation: StateOperatio
         return decide_and_write(session, decide_change, write)
 
 
-def take_lease(workspace: Workspace, store: StateStore, operation: StateOperation, identity: Identity) -> "Session":
+def take_lease(workspace: Workspace, store: StateStore, operation: StateOperation, identity: Identity) -> Session:
     """Take the lease for an operation that does not use `operate`. The caller must end the session to release it."""
     return Transaction(workspace, store, operation.name, identity, operation.wait_lease).take()
 

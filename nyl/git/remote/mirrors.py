@@ -113,7 +113,7 @@ def _create(project: Repository, url: str, git_dir: Path, object_format: str, co
         shutil.rmtree(staging, ignore_errors=True)
 
 
-def _gitpython(run: Callable[..., object]) -> "Git":
+def _gitpython(run: Callable[..., object]) -> Git:
     """Return GitPython's command API, in which `git.fetch("origin")` calls `run("fetch", "origin")`."""
     try:
         return gitpython_commands(run)

@@ -138,7 +138,7 @@ def run_network_command_once(repository: Repository, step: NetworkCommand) -> Gi
     return result
 
 
-def _trace_directory(repository: Repository) -> "tempfile.TemporaryDirectory[str]":
+def _trace_directory(repository: Repository) -> tempfile.TemporaryDirectory[str]:
     create = partial(tempfile.TemporaryDirectory, prefix="nyl-transfer-", ignore_cleanup_errors=True)
     try:
         return create()

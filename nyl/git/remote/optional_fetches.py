@@ -37,7 +37,7 @@ class OptionalFetches:
                 began = time.monotonic()
                 try:
                     self._branches[url, ref] = fetch(began + self._seconds_left)
-                except (NylError, OSError):
+                except NylError, OSError:
                     self._failed.add(url)
                     self._seconds_left -= time.monotonic() - began
             return self._branches.get((url, ref))

@@ -350,7 +350,7 @@ class Remote:
         dates = _DATE_HEADER.findall(run_network_command_once(self._repository, traced).stderr)
         try:
             return Instant(0) + timedelta(seconds=parsedate_to_datetime(dates[-1]).timestamp())
-        except (IndexError, ValueError):
+        except IndexError, ValueError:
             return None
 
     def _query(self, *command: str) -> bytes:

@@ -72,7 +72,7 @@ class Clones:
 
     def find(
         self, commit: str, entries: TreeListing, submodules: Iterable[str]
-    ) -> "tuple[Clone | UnavailableSubmodule, ...]":
+    ) -> tuple[Clone | UnavailableSubmodule, ...]:
         """Return the top-level repository, and then each of the `submodules` paths followed by its nested submodules.
 
         `entries` lists the tree of `commit`. In a Git tree, a submodule's object ID is the commit to check out.
@@ -91,8 +91,8 @@ class Clones:
             return tuple(found)
 
     def _find_with_nested(
-        self, parent: "Clone", path_in_parent: str, commit: str
-    ) -> "Iterator[Clone | UnavailableSubmodule]":
+        self, parent: Clone, path_in_parent: str, commit: str
+    ) -> Iterator[Clone | UnavailableSubmodule]:
         """Yield one submodule of `parent` at `commit`, followed by its own submodules."""
         # Git's names are UTF-8. Under an ASCII locale, Python could not open `café` without this conversion.
         file_system_path = os.fsdecode(path_in_parent.encode(errors="surrogateescape"))
@@ -116,14 +116,14 @@ class Clones:
         for nested in entries.submodules:
             yield from self._find_with_nested(clone, nested, entries[nested].oid)
 
-    def _effective_url(self, parent: "Clone", name: str, settings: Mapping[str, str]) -> str:
+    def _effective_url(self, parent: Clone, name: str, settings: Mapping[str, str]) -> str:
         """Return a submodule's URL, or "" if it has none. As in Git, the configuration overrides .gitmodules."""
         if configured_url := parent.repository.config(f"submodule.{name}.url"):
             return configured_url
         base = parent.url or str(self._project.root)  # Without a remote, `../lib` is relative to the working tree.
         return submodule_url(base, settings.get("url", ""))
 
-    def _find_users_repository(self, parent: "Clone", name: str, path: str, commit: str) -> Repository | None:
+    def _find_users_repository(self, parent: Clone, name: str, path: str, commit: str) -> Repository | None:
         """Return the submodule's repository that `git submodule update` created, if it has the commit."""
         project = self._project
         git_directories = (
@@ -139,7 +139,7 @@ class Clones:
                 return found
         return None
 
-    def _fetch_into_mirror(self, parent: "Clone", url: str, settings: Mapping[str, str], commit: str) -> Repository:
+    def _fetch_into_mirror(self, parent: Clone, url: str, settings: Mapping[str, str], commit: str) -> Repository:
         """Return the mirror of `url`, after fetching `commit` if it is missing. Raises NylError with the reason."""
         from nyl.git.remote.mirrors import mirror, offline_mirror
 
@@ -193,7 +193,7 @@ def submodule_url(base: str, url: str) -> str:
     return base + url
 
 
-def _gitmodules_entry(parent: "Clone", path: str) -> tuple[str, dict[str, str]]:
+def _gitmodules_entry(parent: Clone, path: str) -> tuple[str, dict[str, str]]:
     """Look up a path in the .gitmodules of the parent's commit, and return the submodule's name and settings.
 
     For example, `vendor/lib` gives `("lib", {"path": "vendor/lib", "url": "../lib.git"})`.
@@ -212,7 +212,7 @@ def _gitmodules_entry(parent: "Clone", path: str) -> tuple[str, dict[str, str]]:
 
 def _describe_clone(
     path: str, repository: Repository, commit: str, url: str | None, filtered: FilteredFiles | None = None
-) -> "Clone":
+) -> Clone:
     from nyl.git.worktree.dot_git import Clone, ref_snapshot
 
     ref_files = ref_snapshot(repository, commit)  # `HEAD`, `packed-refs` and so on, for the checkout's `.git`

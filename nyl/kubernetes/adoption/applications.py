@@ -5,7 +5,7 @@ unknown fields in the spec, because they may change what Argo CD deploys.
 """
 
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec import Struct
@@ -19,7 +19,6 @@ from nyl.kubernetes.model.yaml_reading import read_values
 
 APPLICATION = ("argoproj.io", "Application")
 APPLICATION_SET = ("argoproj.io", "ApplicationSet")
-_Struct = TypeVar("_Struct", bound=Struct)
 
 
 class NotConvertible(NylError):
@@ -219,7 +218,7 @@ def parse_application(value: Mapping[str, Any]) -> Application:
     return application
 
 
-def parse_fields(value: Mapping[str, Any], result: type[_Struct]) -> _Struct:
+def parse_fields[StructT: Struct](value: Mapping[str, Any], result: type[StructT]) -> StructT:
     """Convert data to a struct, ignoring null fields as the API server does. Raises NotConvertible."""
     try:
         return msgspec.convert(_without_nulls(value), result)

@@ -85,7 +85,7 @@ def project_files(session: RenderSession, outcomes: Sequence[ConversionOutcome])
 
 
 def _group_files(
-    directory: str, members: Sequence[ConversionOutcome], target: TargetChoice, projects: "_ProjectDefinitions"
+    directory: str, members: Sequence[ConversionOutcome], target: TargetChoice, projects: _ProjectDefinitions
 ) -> Iterator[tuple[str, bytes]]:
     """Yield a directory's `_application-group.yaml`, and its Releases with their supporting files."""
     drafts = [member.draft for member in members if member.draft]

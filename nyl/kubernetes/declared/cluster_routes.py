@@ -41,7 +41,7 @@ class SharedContext(Struct, frozen=True):
     other: Cluster
 
     @classmethod
-    def of(cls, one: Cluster, other: Cluster) -> "SharedContext | None":
+    def of(cls, one: Cluster, other: Cluster) -> SharedContext | None:
         """Return the pair if the context name is the only sign that they are the same cluster, and otherwise None."""
         return cls(one, other) if is_same_cluster(one, other) and not has_same_name_or_server(one, other) else None
 
@@ -69,15 +69,15 @@ class ClusterRoute(Struct, frozen=True):
     argocd_cluster: Cluster
 
     @classmethod
-    def of(cls, declarations: Declarations, target: EffectiveTarget) -> "ClusterRoute":
+    def of(cls, declarations: Declarations, target: EffectiveTarget) -> ClusterRoute:
         """Return a target's route."""
         return cls(target.cluster, declarations.clusters[target.argocd_cluster])
 
-    def shares_argocd(self, other: "ClusterRoute") -> bool:
+    def shares_argocd(self, other: ClusterRoute) -> bool:
         """Check whether both targets' Applications are in one cluster."""
         return is_same_cluster(self.argocd_cluster, other.argocd_cluster)
 
-    def shares_cluster(self, other: "ClusterRoute") -> bool:
+    def shares_cluster(self, other: ClusterRoute) -> bool:
         """Check whether both targets' objects are in one cluster."""
         if self.shares_argocd(other):
             # If each target deploys to the cluster that runs this Argo CD, they share that cluster. This is so even if
@@ -90,11 +90,11 @@ class ClusterRoute(Struct, frozen=True):
                 return name == other_name
         return is_same_cluster(self._receiving_cluster, other._receiving_cluster)
 
-    def argocd_assumption(self, other: "ClusterRoute") -> SharedContext | None:
+    def argocd_assumption(self, other: ClusterRoute) -> SharedContext | None:
         """If `shares_argocd` is true only because two Clusters have the same context name, return those Clusters."""
         return SharedContext.of(self.argocd_cluster, other.argocd_cluster)
 
-    def cluster_assumption(self, other: "ClusterRoute") -> SharedContext | None:
+    def cluster_assumption(self, other: ClusterRoute) -> SharedContext | None:
         """If `shares_cluster` is true only because two Clusters have the same context name, return those Clusters."""
         # A context can match only if both routes have one, so it is enough to remove this route's.
         without_contexts = ClusterRoute(replace(self.cluster, context=None), replace(self.argocd_cluster, context=None))

@@ -9,7 +9,7 @@ An ApplicationGroup's spec stays unrendered. Of a Release, only the metadata and
 
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import Struct
 
@@ -37,7 +37,6 @@ from nyl.project.repositories import GitRepository, resolve_repository
 
 _Document = Mapping[str, Any]
 _RESERVED_DIRECTORIES = (".git", ".github")
-_Resource = TypeVar("_Resource")
 
 
 class Declarations(Struct, frozen=True):
@@ -55,7 +54,7 @@ class Declarations(Struct, frozen=True):
     """The project directory, relative to the repository root."""
 
     @classmethod
-    def of(cls, project: Project) -> "Declarations":
+    def of(cls, project: Project) -> Declarations:
         """Load the resources. Raises duplicate names, invalid repositories and invalid inputs together."""
         problems = Problems()
         declarations = collect_declarations(project, problems)
@@ -139,8 +138,10 @@ class _Builder:
         self._problems = problems
         self._locations: dict[tuple[str, str], Location] = {}
 
-    def untemplated(self, kind: str, make: Callable[[Mapping[str, Any], Location], _Resource]) -> dict[str, _Resource]:
-        resources: dict[str, _Resource] = {}
+    def untemplated[Resource](
+        self, kind: str, make: Callable[[Mapping[str, Any], Location], Resource]
+    ) -> dict[str, Resource]:
+        resources: dict[str, Resource] = {}
         for resource_kind, document, location in self._project.kubernetes.resources:
             name = document["metadata"]["name"]
             if resource_kind != kind or not self._is_first(kind, name, location):

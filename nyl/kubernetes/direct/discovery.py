@@ -3,7 +3,6 @@
 import re
 from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 
 import msgspec
 from msgspec import Struct
@@ -14,7 +13,6 @@ from nyl.kubernetes.direct.kubectl import Kubectl, KubectlResult, KubectlVerb
 
 _VERSION = re.compile(r"v?([0-9]+\.[0-9]+\.[0-9]+)")
 _PARALLEL_REQUESTS = 8
-_Document = TypeVar("_Document")
 
 
 class Capabilities(Struct, frozen=True):
@@ -92,7 +90,7 @@ def _capabilities(version: str, results: Mapping[str, KubectlResult], recorded: 
     return Capabilities(version, tuple(sorted(apis)), tuple(unavailable))
 
 
-def _decode(result: KubectlResult, model: type[_Document]) -> _Document:
+def _decode[Document](result: KubectlResult, model: type[Document]) -> Document:
     if result.failure:
         raise _failure(result.failure)
     try:

@@ -140,7 +140,7 @@ class LiveCluster:
             document = json.loads(text)
             values = document["items"] if document["kind"] == "List" else [document]
             return {Manifest(value, (), _RENDERED_LOCATION).identity: value for value in values}
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             raise ClusterError(f"cannot parse the output of `kubectl {verb}`") from None
 
     def submit(self, verb: KubectlVerb, objects: Sequence[ClusterObject], *options: str) -> bool:

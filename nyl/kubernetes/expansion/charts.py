@@ -11,7 +11,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 from urllib.parse import urljoin
 
 from nyl.core.codes import Code
@@ -35,7 +35,6 @@ MOST_BYTES = 32 * 1024 * 1024  # the size limit of a RemoteManifest's file
 _TIMEOUT = (10.0, 60.0)
 _MAX_REDIRECTS = 5
 _CHUNK = 1 << 16
-_Loaded = TypeVar("_Loaded")
 
 
 class Downloads:
@@ -67,7 +66,7 @@ class Downloads:
                 fix = certificate_fix(error) or f"check the network and the URL: `curl -I {shlex.quote(url)}`"
                 raise download_error(title, why_unanswered(error), fix) from None
 
-    def _follow_redirects(self, session: "requests.Session", url: str, title: str) -> bytes:
+    def _follow_redirects(self, session: requests.Session, url: str, title: str) -> bytes:
         for _ in range(_MAX_REDIRECTS + 1):
             if not url.startswith("https://"):
                 raise download_error(
@@ -142,13 +141,13 @@ class Charts:
         content = unpack_chart(data, title) if unpack else ChartContent({})
         return FoundChart(content, artifacts={key: hashlib.sha256(data).hexdigest()})
 
-    def _once(self, key: object, find: Callable[[], _Loaded]) -> _Loaded:
+    def _once[Loaded](self, key: object, find: Callable[[], Loaded]) -> Loaded:
         with self._lock:
             lock = self._locks.setdefault(key, threading.Lock())
         with lock:
             if key not in self._loaded:
                 self._loaded[key] = find()
-            return cast(_Loaded, self._loaded[key])
+            return cast(Loaded, self._loaded[key])
 
 
 @contextmanager
@@ -182,7 +181,7 @@ def _check_pin(reference: ChartReference, archive: bytes, title: str) -> None:
         raise NylError(Code.CHART_UNPINNED, message, f"specify the exact version {version}")
 
 
-def _read_limited(response: "requests.Response", title: str) -> bytes:
+def _read_limited(response: requests.Response, title: str) -> bytes:
     data = bytearray()
     for chunk in response.iter_content(_CHUNK):
         data += chunk

@@ -106,7 +106,7 @@ class BindingContext(Struct, frozen=True):
         repositories: Mapping[str, GitRepository],
         synced_folders: Collection[str],
         own_url: str | None,
-    ) -> "BindingContext":
+    ) -> BindingContext:
         """Create a context that looks up line numbers in the project's files."""
         location = target.location
         return cls(

@@ -270,7 +270,7 @@ def _read_regular_file(path: Path, name: str) -> bytes | None:
         descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW)
         with os.fdopen(descriptor, "rb") as file:
             return file.read()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except OSError as error:
         message = f"The carry file {name} cannot be read: {error.strerror or error}."

@@ -177,7 +177,7 @@ def _owner_data(owner: IndexOwner) -> dict[str, Any]:
     return data
 
 
-def _owner(fields: "_Fields") -> IndexOwner:
+def _owner(fields: _Fields) -> IndexOwner:
     state = fields.optional(_STATE_FIELD)
     place = OwnerPlace(state.text("repository"), state.text("ref"), state.text("path")) if state is not None else None
     return IndexOwner(fields.text("environment"), fields.text("uid"), place)
@@ -214,10 +214,10 @@ class _Fields:
         self.raw: dict[str, Any] = raw
         self._label = label
 
-    def inner(self, name: str) -> "_Fields":
+    def inner(self, name: str) -> _Fields:
         return _Fields(self.raw.get(name), self._label)
 
-    def optional(self, name: str) -> "_Fields | None":
+    def optional(self, name: str) -> _Fields | None:
         return self.inner(name) if self.raw.get(name) is not None else None
 
     def text(self, name: str) -> str:

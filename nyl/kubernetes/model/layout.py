@@ -15,7 +15,6 @@ import io
 import re
 from collections.abc import Mapping
 from functools import lru_cache
-from typing import TypeVar
 
 from msgspec import Struct
 
@@ -31,7 +30,6 @@ _UNSAFE = re.compile(r"[^A-Za-z0-9.-]|\A\.|\.\Z")
 _WINDOWS_DEVICE = re.compile(r"(?:con|prn|aux|nul|com[0-9]|lpt[0-9])(?:\.|\Z)", re.IGNORECASE)
 _INCOMPLETE_ESCAPE = re.compile(r"%[0-9A-F]?\Z")
 _HASH_LENGTH = 16
-_File = TypeVar("_File")
 INDEX_PATH = "_nyl/index.json"
 """The list of the files that nyl owns."""
 CATALOG_FOLDER = "_nyl/catalog"
@@ -109,7 +107,7 @@ class ObjectKey(Struct, frozen=True):
         return self.name.removesuffix(".yaml") if self.is_namespace else None
 
 
-def object_keys(paths: Mapping[_File, tuple[str, str]]) -> dict[_File, ObjectKey]:
+def object_keys[File](paths: Mapping[File, tuple[str, str]]) -> dict[File, ObjectKey]:
     """Identify the object in each of a target's files. The caller chooses the keys of `paths`, which the result keeps.
 
     Each value has the file's `manifest_path`, and the destination namespace of the Application that syncs the file.

@@ -212,7 +212,7 @@ def _to_float32(value: float) -> float:
 def _binary(text: str) -> str:
     try:
         return base64.b64decode(text, validate=True).decode()
-    except (binascii.Error, UnicodeDecodeError):
+    except binascii.Error, UnicodeDecodeError:
         raise ScalarRefused("a !!binary value must be Base64-encoded UTF-8") from None
 
 

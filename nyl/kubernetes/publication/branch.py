@@ -77,7 +77,7 @@ class PublishedFolder:
         return None if data is None else decode(data, f"{self._full(INDEX_PATH)} on {self.place}")
 
     @cached_property
-    def entries(self) -> "FolderEntries":
+    def entries(self) -> FolderEntries:
         """The files under the prefix. Raises NYL-PATH-REFUSED if part of the prefix is a file or symlink."""
         return FolderEntries(self._listing(), self.place.prefix)
 
@@ -119,7 +119,7 @@ class PublishedFolder:
         facts = self._reader.sha256_many(unknown.values())
         return digests | {path: facts[oid].sha256 for path, oid in unknown.items()}
 
-    def at(self, commit: str) -> "PublishedFolder | None":
+    def at(self, commit: str) -> PublishedFolder | None:
         """Return the same directory at another commit, or None if that commit is unavailable."""
         refs = self.place.refs
         if refs.repository.is_shallow and not self.is_cached:
@@ -127,7 +127,7 @@ class PublishedFolder:
         resolved = self._reader.resolve(commit)
         return None if resolved is None else PublishedFolder(self.place, self._reader, resolved, is_cached=True)
 
-    def other_trees(self) -> Iterator["PublishedFolder"]:
+    def other_trees(self) -> Iterator[PublishedFolder]:
         """Yield the other directories of the same commit that have an index."""
         paths = self._reader.tree(self.commit) if self.commit else ()
         for prefix in (path.removesuffix(f"/{INDEX_PATH}") for path in paths if path.endswith(f"/{INDEX_PATH}")):

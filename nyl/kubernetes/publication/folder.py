@@ -181,7 +181,7 @@ class OutputFolder:
         with _translate_errors(target):
             try:
                 return target.read_bytes() if stat.S_ISREG(target.lstat().st_mode) else None
-            except (FileNotFoundError, NotADirectoryError):
+            except FileNotFoundError, NotADirectoryError:
                 return None
 
     def read_many(self, paths: Iterable[str]) -> dict[str, bytes]:

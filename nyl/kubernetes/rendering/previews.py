@@ -34,7 +34,7 @@ class PreviewScope(Struct, frozen=True):
     """The namespaces that the Release's group declares as `External`."""
 
     @classmethod
-    def of(cls, name: str, release: GroupRelease) -> "PreviewScope":
+    def of(cls, name: str, release: GroupRelease) -> PreviewScope:
         """Return a Release's scope in the preview `name`."""
         owners = release.group.shared_namespaces.items()
         return cls(name, tuple(namespace for namespace, owner in owners if owner.kind is NamespaceOwnerKind.EXTERNAL))

@@ -125,7 +125,7 @@ class PublishedReleases(Struct, frozen=True, dict=True):
         try:
             record = msgspec.convert(self._records[str(job.address)], _Record)
             files, bodies = self._read_files(job, record)
-        except (NylError, msgspec.ValidationError, KeyError, ValueError):
+        except NylError, msgspec.ValidationError, KeyError, ValueError:
             return None  # Another version of nyl wrote the record, or a file was edited or deleted.
         warnings = (
             Diagnostic(each.code, each.message, each.fix, Severity.WARNING, location=Location.parse(each.source))

@@ -8,7 +8,6 @@ import posixpath
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import cached_property
-from typing import TypeVar
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
@@ -17,12 +16,13 @@ from nyl.git.repository import Repository
 from nyl.project.files.trees import CommitTree, WorktreeTree
 from nyl.project.unreadable import Unreadable, UnreadableCause
 
-_Tree = TypeVar("_Tree", bound=CommitTree | WorktreeTree)
 _POINTER = re.compile(rb"#\$# git-fat |/annex/objects/")
 """The stubs of git-fat and git-annex. Rendering one as an empty file would remove manifests."""
 
 
-def rejecting_filtered(tree: _Tree, repository: Repository, unfiltered: list[Unreadable]) -> _Tree:
+def rejecting_filtered[Tree: CommitTree | WorktreeTree](
+    tree: Tree, repository: Repository, unfiltered: list[Unreadable]
+) -> Tree:
     """Return a copy of a tree that raises NYL-SOURCE-INPUT when a file that needs its filter is read.
 
     Other filtered files that are read are added to `unfiltered`.

@@ -44,7 +44,7 @@ class Snapshot(Struct, frozen=True):
     """The hex SHA-256 of each download, by key."""
 
     @classmethod
-    def read(cls, tree: WholeTree, folder: str) -> "Snapshot":
+    def read(cls, tree: WholeTree, folder: str) -> Snapshot:
         """Read the snapshot, which is empty if it has no index. Raises NYL-VENDOR-CORRUPT for an invalid index."""
         path = f"{folder}/{INDEX}"
         entry = tree.entry(path)
@@ -133,7 +133,7 @@ def decode_index(data: bytes, path: str) -> dict[str, str]:
         document: Any = json.loads(data)
         version = document["version"]
         files = document["files"]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise _corrupt(path, "it is not a valid vendor index") from None
     if version != VERSION:
         raise _corrupt(path, f"index version {version!r} is not supported")

@@ -12,7 +12,7 @@ result, to verify that only the requested field has changed.
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 import yaml
@@ -58,7 +58,7 @@ def _set_checked(text: str, path: Sequence[str], value: _Value, location: Locati
         edited = _set(text, path, value)
         if load_document(edited.encode(), location.file) == expected:
             return edited
-    except (NylError, yaml.YAMLError):
+    except NylError, yaml.YAMLError:
         pass  # the edit made the document invalid, which is reported like any other unwanted change
     field = ".".join(path)
     message = f"{location}: cannot set `{field}` without changing other values."
@@ -166,7 +166,8 @@ def _list_comments(text: str, sequence: Any, end: int) -> tuple[dict[str | None,
 
 def _content_end(text: str, node: Any) -> int:
     """Return where a node's last token ends. A block collection's `end_mark` would include the comments after it."""
-    tokens = (token for token in yaml.scan(text) if token.start_mark.index < token.end_mark.index)
+    scanned: Iterable[Any] = yaml.scan(text)  # The stubs allow tokens without marks, which the scanner never returns.
+    tokens = (token for token in scanned if token.start_mark.index < token.end_mark.index)
     last = [token for token in tokens if token.end_mark.index <= node.end_mark.index][-1]
     return len(text[: last.end_mark.index].rstrip())
 

@@ -32,7 +32,7 @@ class RecordingTree:
         self._suffix_digests: dict[str, str] = {}
 
     @property
-    def reads(self) -> "TreeReads":
+    def reads(self) -> TreeReads:
         """The reads so far."""
         return TreeReads(dict(self._entries), folders=dict(self._directory_digests), names=dict(self._suffix_digests))
 
@@ -48,12 +48,12 @@ class RecordingTree:
             self._entries[path] = _mode_and_identity(self._tree, path)
         return self._tree.read_many(paths)
 
-    def entry(self, path: str) -> "TreeEntry | None":
+    def entry(self, path: str) -> TreeEntry | None:
         """Look up an entry and record the result."""
         self._entries[path] = _mode_and_identity(self._tree, path)
         return self._tree.entry(path)
 
-    def under(self, folder: str) -> "Iterator[tuple[str, TreeEntry]]":
+    def under(self, folder: str) -> Iterator[tuple[str, TreeEntry]]:
         """List a directory and record the listing."""
         if folder not in self._directory_digests:
             self._directory_digests[folder] = _directory_digest(self._tree, folder)

@@ -22,7 +22,7 @@ class VersionRange(Struct, frozen=True):
     """The first version of each span, and the first one after it, in ascending order."""
 
     @classmethod
-    def parse(cls, constraint: str) -> "VersionRange":
+    def parse(cls, constraint: str) -> VersionRange:
         """Read a constraint such as `>= 1.5, < 1.8`. An invalid condition is left for Terraform to report."""
         result = cls()
         for condition in constraint.split(","):
@@ -30,7 +30,7 @@ class VersionRange(Struct, frozen=True):
                 result &= cls(_spans(match["operator"], tuple(map(int, match["numbers"].split(".")))))
         return result
 
-    def __and__(self, other: "VersionRange") -> "VersionRange":
+    def __and__(self, other: VersionRange) -> VersionRange:
         overlaps = ((max(own[0], each[0]), min(own[1], each[1])) for own in self.spans for each in other.spans)
         return VersionRange(tuple((start, end) for start, end in overlaps if start < end))
 

@@ -146,7 +146,7 @@ def read_file(root: Path, path: str) -> bytes | None:
     """Implement `ReadFile` for a working tree."""
     try:
         return (root / path).read_bytes()
-    except (OSError, ValueError):  # ValueError: the path has a null byte
+    except OSError, ValueError:  # ValueError: the path has a null byte
         return None
 
 
@@ -154,5 +154,5 @@ def list_files(root: Path, directory: str) -> list[str]:
     """Implement `ListFiles` for a working tree."""
     try:
         return [posixpath.join(directory, path.name) for path in (root / directory).iterdir()]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return []

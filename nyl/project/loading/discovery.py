@@ -35,7 +35,7 @@ from nyl.project.units import RenderedKind, UnitDocument, UnitKinds
 from nyl.project.unreadable import Unreadable
 
 
-def discover(tree: ProjectTree, config: ProjectConfig, kinds: UnitKinds, cache: Cache) -> "Project":
+def discover(tree: ProjectTree, config: ProjectConfig, kinds: UnitKinds, cache: Cache) -> Project:
     """Discover a project's resources, and raise all errors together. Only `Project.render` validates units' specs."""
     return _discover(ResourceFiles(tree, config, cache), config, kinds)
 
@@ -49,7 +49,7 @@ class Discovery:
         self._known: list[tuple[ResourceFiles, Project]] = []
         self._parsed_files: ParsedFiles = {}
 
-    def project(self, tree: ProjectTree, config: ProjectConfig) -> "Project":
+    def project(self, tree: ProjectTree, config: ProjectConfig) -> Project:
         """Return a tree's project. Raises the same errors as `discover`."""
         files = self._files(tree, config)
         for known_files, known_project in self._known:
@@ -61,7 +61,7 @@ class Discovery:
         self._known.append((files, project))
         return project
 
-    def partial_project(self, tree: ProjectTree, config: ProjectConfig) -> "Project":
+    def partial_project(self, tree: ProjectTree, config: ProjectConfig) -> Project:
         """Return a tree's project without its invalid resources. Raises NYL-FILE-INACCESSIBLE."""
         return _build_project(self._files(tree, config), config, self._kinds, Problems())
 
@@ -76,7 +76,7 @@ class Discovery:
         return ResourceFiles(tree, config, self._cache, self._parsed_files)
 
 
-def _discover(files: ResourceFiles, config: ProjectConfig, kinds: UnitKinds) -> "Project":
+def _discover(files: ResourceFiles, config: ProjectConfig, kinds: UnitKinds) -> Project:
     problems = Problems()
     project = _build_project(files, config, kinds, problems)
     if len(problems):  # Discovery fails anyway, so report the errors in the units' specs too.
@@ -85,7 +85,7 @@ def _discover(files: ResourceFiles, config: ProjectConfig, kinds: UnitKinds) -> 
     return project
 
 
-def _build_project(files: ResourceFiles, config: ProjectConfig, kinds: UnitKinds, problems: Problems) -> "Project":
+def _build_project(files: ResourceFiles, config: ProjectConfig, kinds: UnitKinds, problems: Problems) -> Project:
     records = files.records(kinds, problems)
     resources = _NonUnitResources(records)
     environments, groups, repositories = _build_environments(resources, problems)
@@ -172,7 +172,7 @@ def _unit_documents(records: Mapping[str, FileRecord], content_hashes: Mapping[s
             )
 
 
-def _add_rendering_problems(project: "Project", problems: Problems) -> None:
+def _add_rendering_problems(project: Project, problems: Problems) -> None:
     for environment in project.environments.values():
         try:
             project.render(environment)
@@ -237,7 +237,7 @@ class Project:
             name: template.spec["target"] for name, template in self._templates.items() if "target" in template.spec
         }
 
-    def with_previews(self, previews: Mapping[str, Environment]) -> "Project":
+    def with_previews(self, previews: Mapping[str, Environment]) -> Project:
         """Return the project with exactly these previews among its environments.
 
         If a preview's EnvironmentTemplate has a `target`, the preview gets a copy of that DeploymentTarget. The

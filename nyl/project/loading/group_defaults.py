@@ -108,7 +108,7 @@ def _json_equal(one: Any, other: Any) -> bool:
     if isinstance(one, dict) and isinstance(other, dict):
         return one.keys() == other.keys() and all(_json_equal(one[key], other[key]) for key in one)
     if isinstance(one, list) and isinstance(other, list):
-        return len(one) == len(other) and all(map(_json_equal, one, other))
+        return len(one) == len(other) and all(map(_json_equal, one, other, strict=False))
     return type(one) is type(other) and bool(one == other)
 
 

@@ -34,7 +34,7 @@ class KubernetesRecords(Struct, frozen=True):
         files = frozenset(location.file for _, _, location in self.resources)
         return files | {location.file for _, location in (*self.groups, *self.releases)}
 
-    def with_copies(self, originals: Mapping[str, str]) -> "KubernetesRecords":
+    def with_copies(self, originals: Mapping[str, str]) -> KubernetesRecords:
         """Add a DeploymentTarget for each preview. With `{"pr-7": "review"}`, `pr-7` is a copy of `review`."""
         declared = self.target_names()
         copies = []

@@ -33,7 +33,7 @@ def declared_names(repository: Repository, cwd: Path, kind: str, unit_groups: Co
             if kind == (UNIT if envelope["apiVersion"] in unit_groups else envelope["kind"])
         ]
         return sorted({str(envelope["metadata"]["name"]) for envelope in matching})
-    except (NylError, OSError, yaml.YAMLError, KeyError, TypeError, RecursionError):
+    except NylError, OSError, yaml.YAMLError, KeyError, TypeError, RecursionError:
         return []
 
 

@@ -150,14 +150,14 @@ class ResourceFiles:
 
         return decode(self._tree.read_many([file])[file], file)
 
-    def _document_at(self, location: Location) -> "RawDocument":
+    def _document_at(self, location: Location) -> RawDocument:
         from nyl.project.parsing.envelopes import split_documents
 
         return next(
             document for document in split_documents(self.text(location.file)) if document.first_line() == location.line
         )
 
-    def _load_records(self, identities: Mapping[str, str]) -> tuple[dict[str, FileRecord], dict[str, "ParsedFile"]]:
+    def _load_records(self, identities: Mapping[str, str]) -> tuple[dict[str, FileRecord], dict[str, ParsedFile]]:
         """Return all records and the invalid files, both by path. Only files that the disk cache lacks are parsed."""
         version = f"{__version__}/{FORMAT}/{_digest(self._api_versions)}"
         table = CacheTable[FileRecord](self.cache, "documents", version, FileRecord)
@@ -176,7 +176,7 @@ class ResourceFiles:
         table.put_many(to_cache)
         return records, invalid
 
-    def _parse(self, paths: Iterable[str]) -> dict[str, "ParsedFile"]:
+    def _parse(self, paths: Iterable[str]) -> dict[str, ParsedFile]:
         keys = {path: (path, self.identities[path], self._api_versions) for path in paths}
         if missing := [path for path, key in keys.items() if key not in self._parsed_files]:
             from nyl.project.parsing.documents import parse_file

@@ -241,6 +241,6 @@ def _parses(document: RawDocument) -> bool:
         if document.api_version() and not document.is_flow:
             text = split_unit(document, file="").envelope
         root = yaml.compose(text, Loader=yaml.SafeLoader)
-    except (NylError, yaml.YAMLError, RecursionError):
+    except NylError, yaml.YAMLError, RecursionError:
         return False
     return not isinstance(root, yaml.ScalarNode) or root.tag.endswith(":null")

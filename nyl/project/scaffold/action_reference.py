@@ -35,7 +35,7 @@ def action_from_direct_url(text: str) -> str | None:
         url = comparable_url(origin["url"])
         vcs = origin.get("vcs_info")
         match = _CLONE.fullmatch(f"{url}@{vcs['commit_id']}") if vcs else _ARCHIVE.fullmatch(url)
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return None
     if match is None:
         return None
@@ -82,7 +82,7 @@ def with_version_comment(action: str, existing: Mapping[str, bytes]) -> str:
 def _installed_tag() -> str | None:
     try:
         match = _RELEASE_TAG.fullmatch(json.loads(_direct_url())["vcs_info"]["requested_revision"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return None
     return match[1] if match else None
 

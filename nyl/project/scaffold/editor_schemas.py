@@ -99,7 +99,7 @@ class _Position(Struct, frozen=True):
     followed_refs: tuple[str, ...] = ()
     """The `$ref` values that led here."""
 
-    def child(self, name: str) -> "_Position":
+    def child(self, name: str) -> _Position:
         return replace(self, pointer=join(self.pointer, name))
 
     def is_in(self, fields: tuple[str, ...]) -> bool:
@@ -158,7 +158,7 @@ def _templated_fields(kind: str) -> tuple[str, ...]:
     return ()
 
 
-def _unit_schema(unit: UnitKind, defaults: Collection[str], converter: "_Converter") -> Schema:
+def _unit_schema(unit: UnitKind, defaults: Collection[str], converter: _Converter) -> Schema:
     schema = kind_schemas.unit_schema(unit)
     spec = dict(schema["properties"]["spec"])
     spec["required"] = [name for name in spec["required"] if name not in defaults]

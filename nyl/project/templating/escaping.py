@@ -257,7 +257,7 @@ def _value_events(text: str) -> list[yaml.Event]:
     try:
         # A single scalar has at most 8 events. The list for a structure may be cut off, but still has several left.
         events = list(islice(yaml.parse(text, Loader=yaml.CBaseLoader), 12))
-    except (yaml.YAMLError, UnicodeError):
+    except yaml.YAMLError, UnicodeError:
         return []
     # Three events open the stream, the document and the collection, and three close them. A mapping adds its key.
     is_mapping = isinstance(events[2], yaml.MappingStartEvent)

@@ -90,7 +90,7 @@ class TemplateEngine:
         self._printer = Printer(self._environment, rules.scalars)
         self._compiled: dict[str, Template] = {}
 
-    def at(self, context: Mapping[str, Any]) -> "TemplateContext":
+    def at(self, context: Mapping[str, Any]) -> TemplateContext:
         """Return a renderer with these template variables. Their values must not change afterwards."""
         return TemplateContext(self, context)
 

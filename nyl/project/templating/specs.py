@@ -271,7 +271,7 @@ def _is_reference(spec: Mapping[str, Any], pointer: str, fields: tuple[str, ...]
             return True
         try:
             value = value[int(token)] if isinstance(value, list) else value[token]
-        except (KeyError, IndexError, ValueError, TypeError):
+        except KeyError, IndexError, ValueError, TypeError:
             return False
     return _has_reference_key(value)
 

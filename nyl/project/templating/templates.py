@@ -103,7 +103,7 @@ class Templates:
             return rendered_line
         return self._bind().template_line(template.text, rendered_line)
 
-    def _bind(self) -> "TemplateContext":
+    def _bind(self) -> TemplateContext:
         if self._bound is None:
             from nyl.project.templating.jinja import TemplateEngine, TemplateRules
 

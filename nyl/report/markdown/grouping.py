@@ -46,7 +46,7 @@ class SharedUnit(Struct, frozen=True):
             return name
         return f"{name} in {code_list(self.reports)}"
 
-    def with_first_plan_only(self) -> "SharedUnit":
+    def with_first_plan_only(self) -> SharedUnit:
         """Keep the first environment, and the others whose plan has the same text."""
         plan = str(self.unit.changes)
         reports = {environment: unit for environment, unit in self.reports.items() if str(unit.changes) == plan}

@@ -62,7 +62,7 @@ class SectionedPlan(Struct, frozen=True):
     """Lists the files that the summary only counts."""
 
     @classmethod
-    def of(cls, parts: Sequence[tuple[SectionKind, str, ChangedFile | None]]) -> "SectionedPlan":
+    def of(cls, parts: Sequence[tuple[SectionKind, str, ChangedFile | None]]) -> SectionedPlan:
         """Sort the texts of a plan's sections by importance."""
         texts: dict[SectionKind, list[str]] = {kind: [] for kind in SectionKind}
         workloads = []
@@ -82,7 +82,7 @@ class SectionedPlan(Struct, frozen=True):
         )
 
     @classmethod
-    def split(cls, text: str, sections: Sequence[PlanSection]) -> "SectionedPlan | None":
+    def split(cls, text: str, sections: Sequence[PlanSection]) -> SectionedPlan | None:
         """Split a plan's text. Return None if it has no sections, or they do not match it."""
         # A section is a number of lines. Masking a multi-line secret removes lines, which would shift the boundaries.
         if not sections or text.count("\n") != sum(section.lines for section in sections):

@@ -2,12 +2,10 @@
 
 import base64
 import zlib
-from typing import TypeVar
 
 import msgspec
 
 _MAX_DECOMPRESSED = 10_000_000
-_Record = TypeVar("_Record")
 
 
 def encode_record(record: object) -> str:
@@ -15,12 +13,12 @@ def encode_record(record: object) -> str:
     return base64.b64encode(zlib.compress(msgspec.json.encode(record))).decode()
 
 
-def decode_record(text: str, kind: type[_Record]) -> _Record | None:
+def decode_record[Record](text: str, kind: type[Record]) -> Record | None:
     """Return the record that `encode_record` wrote, or None if it is corrupt."""
     try:
         data = zlib.decompressobj().decompress(base64.b64decode(text), _MAX_DECOMPRESSED)
         return msgspec.json.decode(data, type=kind)
-    except (ValueError, zlib.error, msgspec.DecodeError):
+    except ValueError, zlib.error, msgspec.DecodeError:
         return None
 
 

@@ -52,7 +52,7 @@ class Replacements(Struct, frozen=True, omit_defaults=True):
     """A digest of each new resource's values, by address."""
 
     @classmethod
-    def of(cls, unit: UnitReport) -> "Replacements":
+    def of(cls, unit: UnitReport) -> Replacements:
         """Describe a planned unit. The plan decides which hash becomes `inputs`, and the run accepts any of them."""
         digests = replacement_targets(unit.resources or (), unit.resource_values)
         provisional_plan = unit.forecast

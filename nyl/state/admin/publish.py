@@ -48,7 +48,7 @@ class Published(Struct, frozen=True):
     """Whether nothing was pushed, because the remote has commits that the local copy lacks."""
 
 
-def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -> Published:
+def publish(online: StateStore, request: RunRequest, wait: timedelta | None) -> Published:
     """Push local work to the remote atomically, then remove it from the local copy.
 
     `online` is the remote's store. The remote's dead runs are left for a later import. Raises, without publishing:
@@ -86,7 +86,7 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
     return published
 
 
-def check_lease_not_broken(online: StateStore, request: "RunRequest", wait: timedelta | None) -> None:
+def check_lease_not_broken(online: StateStore, request: RunRequest, wait: timedelta | None) -> None:
     """Raise NYL-LEASE-BROKEN if the remote's lease is broken, and no other command recovers it within `wait`."""
     access = online.access
     if breaks_of(access.lease(access.fetch_tips())):
@@ -95,7 +95,7 @@ def check_lease_not_broken(online: StateStore, request: "RunRequest", wait: time
         session.release()
 
 
-def _push_under_lease(access: StateAccess, session: "Session") -> Published:
+def _push_under_lease(access: StateAccess, session: Session) -> Published:
     snapshot = session.snapshot
     refs = access.refs
     remote_tips = {refs.desired: snapshot.desired_commit, refs.observed: snapshot.observed_commit}

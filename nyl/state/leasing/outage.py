@@ -12,7 +12,6 @@ import errno
 from collections.abc import Callable
 from datetime import timedelta
 from functools import partial
-from typing import TypeVar
 
 from nyl.core.clock import Backoff, attempts, pause
 from nyl.core.codes import Code
@@ -20,8 +19,6 @@ from nyl.core.diagnostics import NylError
 from nyl.git.remote.network import write_problem
 from nyl.git.updates import PushResult
 from nyl.state.storage.access import StateAccess
-
-_T = TypeVar("_T")
 
 RETRY_TIMEOUT = timedelta(minutes=10)
 """How long a run that executes units retries its pushes."""
@@ -55,9 +52,9 @@ class Outage:
         """Record that a push succeeded."""
         self.error = None
 
-    def retry(
-        self, step: Callable[[], _T], *, retry_rejections: bool = False, while_waiting: Callable[[], None] | None = None
-    ) -> _T:
+    def retry[T](
+        self, step: Callable[[], T], *, retry_rejections: bool = False, while_waiting: Callable[[], None] | None = None
+    ) -> T:
         """Return the result of `step`, and retry it after transient errors.
 
         Raises the last error after the timeout or a cancellation. Calls `while_waiting` repeatedly between attempts.
@@ -121,7 +118,7 @@ def check_refusals(access: StateAccess, refusals: int, result: PushResult) -> No
         raise PushUnanswered(cause.code, cause.message, cause.fix, environment=cause.environment) from error
 
 
-def raising_disk_errors(step: Callable[[], _T]) -> _T:
+def raising_disk_errors[T](step: Callable[[], T]) -> T:
     """Call `step`, converting the OSError of a full disk to NYL-FILE-INACCESSIBLE."""
     try:
         return step()

@@ -47,7 +47,7 @@ class Consumed(Struct, frozen=True):
     """Evidence refs that are no longer needed."""
 
     @classmethod
-    def of(cls, grant: Grant, consumption: Consumption) -> "Consumed":
+    def of(cls, grant: Grant, consumption: Consumption) -> Consumed:
         """Look up the commits of the runs that `consumption` lists by ID.
 
         Also include the signals refs of the dead runs that left only holds.
@@ -60,7 +60,7 @@ class Consumed(Struct, frozen=True):
         evidence = {run: evidence_tips[run] for run in sorted(consumption.evidence) if run in evidence_tips}
         return cls(runs=runs, retired=consumption.retired & runs.keys(), signals=signals, evidence=evidence)
 
-    def __or__(self, other: "Consumed") -> "Consumed":
+    def __or__(self, other: Consumed) -> Consumed:
         return Consumed(
             {**self.runs, **other.runs},
             self.retired | other.retired,

@@ -68,7 +68,7 @@ class SavedRun(Struct, frozen=True):
         return _json({"apiVersion": API_VERSION, "kind": SAVED_RUN, "digest": digest_bytes(_json(spec)), "spec": spec})
 
     @classmethod
-    def decode(cls, content: bytes, origin: str) -> "SavedRun":
+    def decode(cls, content: bytes, origin: str) -> SavedRun:
         """Parse a file's contents. Raises NYL-RECOVER-REFUSED."""
         try:
             document = json.loads(content)
@@ -87,11 +87,11 @@ class SavedRun(Struct, frozen=True):
             }
             run = RunRef(commit="", record=record, desired=desired, checkpoints=checkpoints)
             return cls(run, Instant.parse(spec["stateInitializedAt"]), bool(spec["local"]))
-        except (ValueError, KeyError, TypeError, AttributeError, RecursionError, Malformed):
+        except ValueError, KeyError, TypeError, AttributeError, RecursionError, Malformed:
             raise _unreadable_error(origin, "it is incomplete, or is not a saved run of this nyl version") from None
 
     @classmethod
-    def read(cls, path: Path) -> "SavedRun":
+    def read(cls, path: Path) -> SavedRun:
         """Read a file. Raises NYL-FILE-INACCESSIBLE and NYL-RECOVER-REFUSED."""
         try:
             return cls.decode(path.read_bytes(), str(path))
@@ -182,7 +182,7 @@ class SavedRuns:
         try:
             (commit,) = CommitWriter(self._repository).write([spec])
             self._repository.checked("update-ref", self._ref(run), commit)
-        except (NylError, OSError):
+        except NylError, OSError:
             return False
         return self._directory.is_dir()
 

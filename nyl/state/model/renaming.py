@@ -8,7 +8,7 @@ A unit's `uid` identifies its incarnation, and stays the same after a rename.
 """
 
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import Struct
 
@@ -24,9 +24,6 @@ from nyl.state.model.documents import (
 )
 from nyl.state.model.former_names import former_names
 from nyl.state.model.snapshot import EvidenceRefs, RunRef, StateSnapshot
-
-_T = TypeVar("_T")
-_ProducerRecord = TypeVar("_ProducerRecord", Provenance, Producer)
 
 
 class Renaming(Struct, frozen=True):
@@ -45,7 +42,7 @@ class Renaming(Struct, frozen=True):
         """Return a unit's new name."""
         return self.names.get(unit, unit)
 
-    def rekey(self, entries: Mapping[str, _T]) -> dict[str, _T]:
+    def rekey[T](self, entries: Mapping[str, T]) -> dict[str, T]:
         """Return entries by new unit name.
 
         If `db` becomes `database`, any existing entry of `database` is dropped, unless that unit is renamed too.
@@ -120,7 +117,9 @@ class Renaming(Struct, frozen=True):
     def _new_provenance(self, provenance: Mapping[str, Provenance], consumer: UnitIdentity) -> dict[str, Provenance]:
         return {pointer: self._new_producer(producer, consumer) for pointer, producer in provenance.items()}
 
-    def _new_producer(self, producer: _ProducerRecord, consumer: UnitIdentity) -> _ProducerRecord:
+    def _new_producer[ProducerRecord: (Provenance, Producer)](
+        self, producer: ProducerRecord, consumer: UnitIdentity
+    ) -> ProducerRecord:
         unit, environment = self._new_address(producer.unit, producer.environment, consumer)
         return replace(producer, unit=unit, environment=environment)
 

@@ -10,7 +10,6 @@ After reading the changed files, the caller passes the new state to `keep`.
 
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from typing import Generic, TypeVar
 from zlib import crc32
 
 from msgspec import DecodeError, Struct, json, structs
@@ -20,8 +19,6 @@ from nyl.core.cache import Cache, CacheTable
 from nyl.state.model import documents as model
 from nyl.state.model.attestations import Attestations
 from nyl.state.model.promotions import PromotionRecord
-
-_T = TypeVar("_T")
 
 # The cache's version has a checksum of the documents' field names, so that adding a field invalidates cached states.
 _DOCUMENT_MODULES = (model.__name__, Attestations.__module__, PromotionRecord.__module__)
@@ -34,11 +31,11 @@ TreeIds = tuple[str | None, str | None]
 """The state directory's Git tree IDs in the desired and the observed commit. Any change to the state changes one."""
 
 
-class Section(Struct, Generic[_T], frozen=True):
+class Section[T](Struct, frozen=True):
     """The documents of one kind and their blob IDs. Both have the same keys, such as unit names."""
 
     blobs: Mapping[str, str] = {}
-    documents: Mapping[str, _T] = {}
+    documents: Mapping[str, T] = {}
 
 
 class CachedState(Struct, frozen=True):

@@ -2,7 +2,7 @@
 
 import json
 from functools import cache
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from msgspec import Struct
 
@@ -17,7 +17,6 @@ from nyl.state.storage.fields import Malformed, from_plain, to_plain
 
 API_VERSION = "gitops.nyl/v1"
 
-_T = TypeVar("_T")
 
 KINDS = (
     "StateRecord",
@@ -34,11 +33,11 @@ KINDS = (
 """The kinds of documents that have a schema in `nyl/state/schemas`."""
 
 
-class Codec(Struct, Generic[_T], frozen=True):
+class Codec[T](Struct, frozen=True):
     """A document's stored `kind` and its Python type."""
 
     kind: str
-    document_type: type[_T]
+    document_type: type[T]
 
 
 STATE_RECORD = Codec("StateRecord", StateRecord)
@@ -66,14 +65,14 @@ class Origin(Struct, frozen=True):
         return Location(self.path)
 
 
-def encode(codec: Codec[_T], document: _T) -> bytes:
+def encode[T](codec: Codec[T], document: T) -> bytes:
     """Return a document as YAML. The output is deterministic, and `parse` can read it."""
     from nyl.core.yaml import io as yamlio
 
     return yamlio.dump(plain(codec, document)).encode()
 
 
-def encode_short(codec: Codec[_T], document: _T) -> bytes:
+def encode_short[T](codec: Codec[T], document: T) -> bytes:
     """Return a lease or run record as JSON, which is also YAML.
 
     Even a no-change run writes these records, and the YAML library is slow to import.
@@ -83,7 +82,7 @@ def encode_short(codec: Codec[_T], document: _T) -> bytes:
     )
 
 
-def decode(codec: Codec[_T], value: dict[str, Any], origin: Origin) -> _T:
+def decode[T](codec: Codec[T], value: dict[str, Any], origin: Origin) -> T:
     """Build a document from parsed data. Raises NYL-STATE-CORRUPT if it is malformed or of another kind."""
     if value.get("kind") != codec.kind:
         raise corrupt(origin, f"its kind is {value.get('kind')!r}, expected {codec.kind}")
@@ -109,7 +108,7 @@ def parse(data: bytes, origin: Origin) -> dict[str, Any]:
     return value
 
 
-def plain(codec: Codec[_T], document: _T) -> dict[str, Any]:
+def plain[T](codec: Codec[T], document: T) -> dict[str, Any]:
     """Return a whole document as plain data."""
     return {"apiVersion": API_VERSION, "kind": codec.kind, **to_plain(document)}
 
@@ -125,7 +124,7 @@ def corrupt(origin: Origin, why: str) -> NylError:
     )
 
 
-def round_tripped(codec: Codec[_T], document: _T, origin: Origin) -> _T:
+def round_tripped[T](codec: Codec[T], document: T, origin: Origin) -> T:
     """Return a document as other runs will read it, by encoding and decoding it without going through YAML."""
     return decode(codec, json.loads(json.dumps(plain(codec, document), default=dict)), origin)
 

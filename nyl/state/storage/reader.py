@@ -13,7 +13,7 @@ is its type, a NUL and its unit. The key of state.yaml is its branch, and the ke
 """
 
 from collections.abc import Iterable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import Struct
 
@@ -45,8 +45,6 @@ from nyl.state.model.snapshot import Transition
 from nyl.state.storage import codec
 from nyl.state.storage.cached_state import CachedState, Section, StateCache, TreeIds
 from nyl.state.storage.codec import Codec, Origin, check_environment, check_unit, corrupt
-
-_T = TypeVar("_T")
 
 _ENVIRONMENT_KEY = ""
 """The key of environment.yaml, which has neither a unit nor a name."""
@@ -190,13 +188,13 @@ class DocumentReader:
             # Read the other changed files, such as attestations and promotions, from Git, and cache the whole state.
             self._update_state_cache(tree_ids, files, cached)
 
-    def _with_written(
-        self, wanted: Codec[_T], changed: Mapping[str, _T | None], files: Mapping[str, StoredFile], before: Section[_T]
-    ) -> Section[_T]:
+    def _with_written[T](
+        self, wanted: Codec[T], changed: Mapping[str, T | None], files: Mapping[str, StoredFile], before: Section[T]
+    ) -> Section[T]:
         """Return the section `before` with the newly written documents. In `changed`, None marks a deleted file."""
         written = {key: document for key, document in changed.items() if document is not None}
         blobs = {key: files[key].blob for key in written}
-        as_read: dict[str, _T] = {}
+        as_read: dict[str, T] = {}
         for key, document in written.items():
             if id(document) in self._decoded_from_run_refs:
                 as_read[key] = document  # This run copied it from a dead run's ref, so it was already read from Git.
@@ -224,7 +222,7 @@ class DocumentReader:
         self._state_cache.keep(self._last_state)
         return self._last_state
 
-    def _updated_section(self, wanted: Codec[_T], files: Mapping[str, StoredFile], cached: Section[_T]) -> Section[_T]:
+    def _updated_section[T](self, wanted: Codec[T], files: Mapping[str, StoredFile], cached: Section[T]) -> Section[T]:
         changed_files = {key: file for key, file in files.items() if cached.blobs.get(key) != file.blob}
         parsed_by_blob = self._parse_blobs({file.blob: file.origin for file in changed_files.values()})
         changed = self._check_and_decode(wanted, parsed_by_blob, changed_files)
@@ -246,11 +244,11 @@ class DocumentReader:
             else None
         )
 
-    def read_document(self, wanted: Codec[_T], file: StoredFile) -> _T:
+    def read_document[T](self, wanted: Codec[T], file: StoredFile) -> T:
         """Read one document of the `wanted` type."""
         return self._decode(wanted, self._parse_with_cache([file]), file)
 
-    def read_by_unit(self, wanted: Codec[_T], files: Mapping[str, StoredFile]) -> dict[str, _T]:
+    def read_by_unit[T](self, wanted: Codec[T], files: Mapping[str, StoredFile]) -> dict[str, T]:
         """Read a run ref's start records or checkpoints by unit, and check their unit and environment."""
         documents = self._check_and_decode(wanted, self._parse_with_cache(files.values()), files)
         for decoded in documents.values():
@@ -269,9 +267,9 @@ class DocumentReader:
         contents = self._objects.read_many(origins)
         return {blob: codec.parse(contents[blob], origin) for blob, origin in origins.items()}
 
-    def _check_and_decode(
-        self, wanted: Codec[_T], parsed_by_blob: Mapping[str, dict[str, Any]], files: Mapping[str, StoredFile]
-    ) -> dict[str, _T]:
+    def _check_and_decode[T](
+        self, wanted: Codec[T], parsed_by_blob: Mapping[str, dict[str, Any]], files: Mapping[str, StoredFile]
+    ) -> dict[str, T]:
         documents = {}
         for key, file in files.items():
             name = key.rpartition(OBSERVATION_SEPARATOR)[2]  # an observation's unit, or else the whole key
@@ -279,7 +277,7 @@ class DocumentReader:
             documents[key] = self._decode(wanted, parsed_by_blob, file)
         return documents
 
-    def _decode(self, wanted: Codec[_T], parsed_by_blob: Mapping[str, dict[str, Any]], file: StoredFile) -> _T:
+    def _decode[T](self, wanted: Codec[T], parsed_by_blob: Mapping[str, dict[str, Any]], file: StoredFile) -> T:
         document = codec.decode(wanted, parsed_by_blob[file.blob], file.origin)
         self._secret_collector.collect(document)
         return document

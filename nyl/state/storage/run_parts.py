@@ -9,13 +9,10 @@ square of its units. A run writes all its files through one `RunLayout`, and a r
 
 import re
 from collections.abc import Mapping
-from typing import TypeVar
 
 from nyl.state.model.paths import run_checkpoint
 from nyl.state.model.snapshot import Batch
 from nyl.state.storage.writer import FileChanges, batch_files
-
-_T = TypeVar("_T")
 
 ROOT_UNITS = 1000
 """The first units of a run, up to this number, have their files at the root, where every nyl version finds them."""
@@ -57,6 +54,6 @@ class RunLayout:
         return {_PARTS_MARKER: _PARTS_MARKER_CONTENT, **in_directory}
 
 
-def merge_parts(files: Mapping[str, _T]) -> dict[str, _T]:
+def merge_parts[T](files: Mapping[str, T]) -> dict[str, T]:
     """Return a run ref's files as if they were all at its root."""
     return {_PART_PREFIX.sub("", path): file for path, file in files.items() if path != _PARTS_MARKER}

@@ -175,6 +175,6 @@ def _reverse_keys(value: Any) -> Any:
 def _has(spec: Mapping[str, Any], pointer: str) -> bool:
     try:
         get(spec, pointer)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return False
     return True

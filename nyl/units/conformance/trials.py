@@ -21,7 +21,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from enum import StrEnum
 from pathlib import Path
-from typing import TypeVar, cast
+from typing import cast
 
 from msgspec import Struct
 
@@ -48,7 +48,6 @@ from nyl.units.outcomes import NotApplied, Planned, Removed, Succeeded, Verified
 _HANGING_COMMAND = ("/bin/sh", "-c", "echo at work >&2; exec sleep 3600")
 _NO_RECEIPT = ReceiptFacts()
 _NEW_TEARDOWN = TeardownOrder()
-_Outcome = TypeVar("_Outcome")
 _EXECUTION_KEY = f"sha256:{'7' * 64}"
 
 
@@ -163,9 +162,9 @@ class Trial(Struct, frozen=True):
     shared: Path | None = None
     """The directory for `context.cache`. By default, each operation starts with an empty cache."""
 
-    def run(
-        self, act: Callable[[TrialContext], _Outcome], approved_digest: str | None = None
-    ) -> tuple[_Outcome, list[str]]:
+    def run[OutcomeT](
+        self, act: Callable[[TrialContext], OutcomeT], approved_digest: str | None = None
+    ) -> tuple[OutcomeT, list[str]]:
         """Run the operation `act`. Return its outcome, and a list of its warnings and unsupervised activity."""
         with private_folder() as temporary, monitor_activity() as monitor:
             context = self._context(temporary)
@@ -184,7 +183,7 @@ class Trial(Struct, frozen=True):
         return context
 
     @contextmanager
-    def copied(self) -> "Iterator[Trial]":
+    def copied(self) -> Iterator[Trial]:
         """Yield a trial that uses temporary copies of the checkouts."""
         with private_folder() as directory:
             copies: dict[Path, Path] = {}

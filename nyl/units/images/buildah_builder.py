@@ -115,7 +115,7 @@ def read_digest(path: Path) -> str | None:
     """Read a file that contains only a digest, such as buildah's `--iidfile`. Return None if it is missing or empty."""
     try:
         return path.read_text(encoding="ascii").strip() or None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

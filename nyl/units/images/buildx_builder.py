@@ -165,6 +165,6 @@ def _login_variables(job: ImageBuildJob) -> Mapping[str, str]:
 def _read_buildx_digest(path: Path) -> str | None:
     try:
         digest = json.loads(path.read_bytes())[_BUILDX_DIGEST_FIELD]
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return None
     return str(digest) if is_digest(digest) else None

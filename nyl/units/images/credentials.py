@@ -143,7 +143,7 @@ def _read_auth_file(path: Path) -> Mapping[str, Any]:
     """Return a file's settings, or none if it is unreadable. Drop `auths` and `credHelpers` unless they are objects."""
     try:
         content = json.loads(path.read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
     if not isinstance(content, dict):
         return {}
@@ -160,7 +160,7 @@ def _parse_auth_entry(entry: object) -> Credentials | None:
     token = str(entry.get("identitytoken") or "")
     try:
         decoded = base64.b64decode(str(entry.get("auth") or ""), validate=True).decode()
-    except (binascii.Error, UnicodeDecodeError):
+    except binascii.Error, UnicodeDecodeError:
         return None
     username, _, password = decoded.partition(":")
     return Credentials(username, password.rstrip("\0"), token) if username or token else None
@@ -176,7 +176,7 @@ def _run_helper(helper: str, key: str, context: ExecutionContext) -> Credentials
         response = json.loads(result.stdout)
         username = str(response["Username"])
         secret = str(response["Secret"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return None
     context.mask(secret)
     return Credentials("", "", secret) if username == _TOKEN_USER else Credentials(username, secret)

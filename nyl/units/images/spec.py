@@ -196,7 +196,7 @@ class PinnedImage(Struct, frozen=True, order=True):
     digest: str
 
     @classmethod
-    def parse(cls, text: str) -> "PinnedImage | None":
+    def parse(cls, text: str) -> PinnedImage | None:
         """Parse `NAME@DIGEST` or `NAME:TAG@DIGEST`. Return None for other text, and for a name without a registry."""
         pattern = rf"(?P<name>{_HOST}(/{_PATH_COMPONENT})+)(:[\w.-]+)?@(?P<digest>sha256:[0-9a-f]{{64}})"
         found = re.fullmatch(pattern, text) if "@sha256:" in text else None

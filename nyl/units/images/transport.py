@@ -101,7 +101,7 @@ class Transport:
         self._uses_plain_http = False
         self._insecure_tls_worked = False
 
-    def request(self, method: str, url: str, **options: Any) -> "Response":
+    def request(self, method: str, url: str, **options: Any) -> Response:
         """Send a request, authenticating if the registry itself challenges it. Raises RegistryError."""
         response = self._send(method, url, auth=self._auth, **options)
         # After a redirect to another origin, ignore a 401. Its challenge could direct the credentials to any server.
@@ -113,7 +113,7 @@ class Transport:
         self._auth = auth
         return self._send(method, url, auth=auth, **options)
 
-    def body(self, response: "Response") -> bytes:
+    def body(self, response: Response) -> bytes:
         """Read a response body. Raises RegistryUnreachable if it is cut off, or RegistryError if it is too large."""
         data = bytearray()
         try:
@@ -158,7 +158,7 @@ class Transport:
         try:
             body = json.loads(self.body(response))
             return str(body.get("token") or body["access_token"])
-        except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+        except ValueError, KeyError, TypeError, AttributeError, RecursionError:
             raise RegistryError(
                 f"{urlsplit(realm).netloc} returned HTTP {response.status_code} without the requested token"
             ) from None
@@ -174,7 +174,7 @@ class Transport:
             return url
         raise RegistryError(f"{self._repository.host} returned a URL without TLS; configure the registry to use HTTPS")
 
-    def _location(self, response: "Response") -> str:
+    def _location(self, response: Response) -> str:
         return self._require_tls(urljoin(response.url, response.headers["Location"]))
 
     def _same_origin(self, url: str, other: str) -> bool:
@@ -185,7 +185,7 @@ class Transport:
         parts = urlsplit(url)
         return parts._replace(scheme="http").geturl() if self._uses_plain_http and parts.netloc == self._host else url
 
-    def _send(self, method: str, url: str, **options: Any) -> "Response":
+    def _send(self, method: str, url: str, **options: Any) -> Response:
         """Send a request and follow its redirects. Credentials are never sent to another origin."""
         for _ in range(_MAX_REDIRECTS + 1):
             response = self._send_with_retries(method, url, **options)
@@ -201,7 +201,7 @@ class Transport:
                     options.pop("data", None)  # The body of a token request contains the refresh token.
         raise RegistryError(f"{self._repository.host} redirected a request more than {_MAX_REDIRECTS} times")
 
-    def _send_with_retries(self, method: str, url: str, **options: Any) -> "Response":
+    def _send_with_retries(self, method: str, url: str, **options: Any) -> Response:
         stop = self._options.stop
         retry_after = 0.0
 
@@ -221,7 +221,7 @@ class Transport:
                 break
         return response
 
-    def _send_once(self, method: str, url: str, **options: Any) -> "Response":
+    def _send_once(self, method: str, url: str, **options: Any) -> Response:
         tls = self._options.tls
         is_registry = urlsplit(url).netloc == self._host
         skips_verification = self._is_insecure and is_registry and url.startswith("https:")
@@ -260,7 +260,7 @@ class Transport:
         return {urlsplit(url).scheme: proxy} if proxy else {}
 
 
-def is_temporary(response: "Response") -> bool:
+def is_temporary(response: Response) -> bool:
     """Return whether a failed request may succeed later."""
     return response.status_code in (408, 429) or response.status_code >= 500
 
@@ -268,7 +268,7 @@ def is_temporary(response: "Response") -> bool:
 class _Anonymous(AuthBase):
     """Prevents requests from reading credentials from ~/.netrc."""
 
-    def __call__(self, request: "PreparedRequest") -> "PreparedRequest":
+    def __call__(self, request: PreparedRequest) -> PreparedRequest:
         return request
 
 
@@ -276,7 +276,7 @@ class _Bearer(AuthBase):
     def __init__(self, token: str) -> None:
         self._token = token
 
-    def __call__(self, request: "PreparedRequest") -> "PreparedRequest":
+    def __call__(self, request: PreparedRequest) -> PreparedRequest:
         request.headers["Authorization"] = f"Bearer {self._token}"
         return request
 
@@ -299,7 +299,7 @@ def _basic(credentials: Credentials) -> HTTPBasicAuth:
     return HTTPBasicAuth(credentials.username.encode(), credentials.password.encode())
 
 
-def _retry_after(response: "Response") -> float:
+def _retry_after(response: Response) -> float:
     try:
         return _RECONNECTS.parse_retry_after(response.headers.get("Retry-After", "0"))
     except InvalidHeader:

@@ -22,7 +22,7 @@ class ApplicationSet(Struct, frozen=True):
     copy: DeploymentTarget
 
     @classmethod
-    def of(cls, kubectl: ClusterClient, source: SourceProject, target: str) -> "ApplicationSet | None":
+    def of(cls, kubectl: ClusterClient, source: SourceProject, target: str) -> ApplicationSet | None:
         """Return None unless the target is a preview's copy. Raises NylError."""
         copy = declared_target(source.project, target)
         if copy.copy_of is None:

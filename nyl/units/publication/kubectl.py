@@ -133,7 +133,7 @@ class ClusterClient:
         try:
             output = self._checked_output("get", "--output=json", f"--namespace={namespace}", "configmap/argocd-cm")
             return configured_interval(json.loads(output).get("data") or {})
-        except (QueryFailed, ValueError):
+        except QueryFailed, ValueError:
             return None
 
     def read_resources(self, resources: Sequence[Resource]) -> dict[Resource, Mapping[str, Any]]:

@@ -93,7 +93,7 @@ def _publication_lines(tree: RenderedTree, update: TreeUpdate, diffs: Sequence[M
         yield from list_changes("!", [str(obstacle) for obstacle in changes.obstacles])
 
 
-def planned_teardown(environment: str, tree: "CurrentTree", policy: WaitPolicy) -> Planned:
+def planned_teardown(environment: str, tree: CurrentTree, policy: WaitPolicy) -> Planned:
     """Describe a tree's removal. The digest covers the files but not the wait policy."""
     facts = {**destination_facts(environment, tree.target), "removed": dict(tree.index.files)}
     old_files = tree.published.read_many(tree.index.files)
@@ -108,7 +108,7 @@ def empty_teardown_plan(environment: str, target: str) -> Planned:
     return Planned("", digest(facts), destructions=(), resources=())
 
 
-def _teardown_lines(tree: "CurrentTree", policy: WaitPolicy) -> Iterator[str]:
+def _teardown_lines(tree: CurrentTree, policy: WaitPolicy) -> Iterator[str]:
     rest = len(tree.index.files) - len({child.path for child in tree.children})
     yield f"remove the tree of DeploymentTarget {tree.target.name} from {tree.place}:"
     yield f"  phase one: {counted(len(tree.children), 'Application')}"

@@ -9,7 +9,7 @@ files and records the unit that owns them. `retry_branch_races` runs each attemp
 """
 
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from nyl.core.canonical import digest_bytes
 from nyl.core.clock import Backoff, attempts
@@ -29,7 +29,6 @@ NO_PROJECT = Failed(
 )
 _ATTEMPTS = 10
 _BACKOFF = Backoff(longest=1.0, factor=1.5, jitter=(0.0, 1.0))
-_Outcome = TypeVar("_Outcome")
 TREE = "tree"
 _LOCATION_KEYS = ("repository", "branch", "pathPrefix")
 _IDENTITY_KEYS = (*_LOCATION_KEYS, "indexDigest")
@@ -53,7 +52,9 @@ def format_error_reason(
     return "; ".join(f"{item.message.rstrip('.')} ({item.code.value}): {fix_of(item)}" for item in error.diagnostics)
 
 
-def retry_branch_races(step: Callable[[], _Outcome], sleep: Callable[[float], None]) -> _Outcome | Failed | Uncertain:
+def retry_branch_races[OutcomeT](
+    step: Callable[[], OutcomeT], sleep: Callable[[float], None]
+) -> OutcomeT | Failed | Uncertain:
     """Run `step`, which reads the branch and pushes to it. Repeat it if another writer pushes first.
 
     Return Uncertain if it is unknown whether a push succeeded. Other errors left the branch unchanged, and are raised.

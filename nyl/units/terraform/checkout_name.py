@@ -98,7 +98,7 @@ def _may_compute_name(workdir: Workdir) -> bool:
     try:
         local_modules = {path for path in workdir.called_modules() if not path.is_relative_to(workdir.data)}
         called = [file.read_bytes() for path in local_modules for file in module_files(path) if file.is_file()]
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return True
     texts = [*workdir.module_texts.values(), *called]
     return any(b"basename" in text for text in texts) and any(map(_ABSOLUTE_PATH.search, texts))

@@ -15,7 +15,7 @@ def may_have_checks(workdir: Workdir) -> bool:
     try:
         directories = {workdir.folder, *workdir.called_modules()}
         return any(_CHECK_BLOCK.search(file.read_bytes()) for each in directories for file in module_files(each))
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return True
 
 

@@ -34,7 +34,7 @@ from nyl.units.terraform.analysis.configuration import constant, parse_file
 _ARCHIVE_CHECKSUM = re.compile(r"zh:[0-9a-f]{64}")
 _POLL_SECONDS = 0.025
 """Downloading, hashing and unpacking an archive takes several such intervals, so polling rarely misses one."""
-_verified: dict[tuple[Path, "LockedProvider"], frozenset[str]] = {}
+_verified: dict[tuple[Path, LockedProvider], frozenset[str]] = {}
 """(archive directory, lock file entry) -> the `h1:` checksums that this process has verified for the entry."""
 _unpacked: dict[str, str | None] = {}
 """An archive's SHA-256 -> its `h1:` checksum, so that this process unpacks each archive only once."""

@@ -50,7 +50,7 @@ def _details(output: bytes) -> Iterator[str]:
     for line in output.splitlines():
         try:
             detail = json.loads(line)["diagnostic"]["detail"]
-        except (ValueError, KeyError, TypeError, RecursionError):
+        except ValueError, KeyError, TypeError, RecursionError:
             continue
         if isinstance(detail, str):
             yield detail

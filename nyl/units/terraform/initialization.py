@@ -71,7 +71,7 @@ class Preparation(Struct, frozen=True):
     """How to initialize a module."""
 
     purpose: Purpose = Purpose.INSPECT
-    on_module_ready: "Callable[[Workdir], None] | None" = None
+    on_module_ready: Callable[[Workdir], None] | None = None
     """Called once the module's files exist. That is before `init`, unless Terragrunt generates them during `init`."""
     keeps_mocks: bool = False
     """Whether Terragrunt may use `mock_outputs`."""

@@ -25,7 +25,7 @@ class RemoteState:
         """The state's name, as in a claim, or None if the settings do not determine its location."""
         return state_name(self.backend.type, self.backend.settings, self.workspace)
 
-    def has_location_of(self, other: "RemoteState") -> bool:
+    def has_location_of(self, other: RemoteState) -> bool:
         """Return whether both read the same state. Their credentials may differ."""
         if self.name is not None:
             return self.name == other.name

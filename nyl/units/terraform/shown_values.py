@@ -34,7 +34,7 @@ class ShownValues(Struct, frozen=True):
     """Hides what nyl masks although the plan does not mark it, such as the password in a remote state."""
 
     @classmethod
-    def of(cls, plan: Mapping[str, Any], mask: Callable[[str], str]) -> "ShownValues":
+    def of(cls, plan: Mapping[str, Any], mask: Callable[[str], str]) -> ShownValues:
         """Read the output of `show -json`."""
         resources = [each for each in plan.get("resource_changes", ()) if each["change"].get("after") is not None]
         changes = [*(each["change"] for each in resources), *plan.get("output_changes", {}).values()]

@@ -54,7 +54,7 @@ class Binary(Struct, frozen=True, dict=True):
         try:
             with self.path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
                 return content.rfind(line, max(0, len(content) - _BUILD_INFO_BYTES)) >= 0
-        except (OSError, ValueError):  # unreadable or empty
+        except OSError, ValueError:  # unreadable or empty
             return False
 
 

@@ -67,7 +67,7 @@ class Workdir(Struct, frozen=True, dict=True):
     """In increasing order of precedence, with `spec.variables` last."""
     workspace_exists: bool = True
     """False if the backend lacks the workspace or its state. Commands then use an empty local *scratch state*."""
-    terragrunt: "TerragruntSession | None" = None
+    terragrunt: TerragruntSession | None = None
 
     @property
     def needs_scratch_state(self) -> bool:
@@ -150,7 +150,7 @@ class Workdir(Struct, frozen=True, dict=True):
             *INIT_ARGUMENTS, *arguments, *options, *backend_options(self, self.unit.spec.get("backend", {}))
         )
 
-    def with_environ(self, **variables: str) -> "Workdir":
+    def with_environ(self, **variables: str) -> Workdir:
         """Return a copy with additional environment variables."""
         return replace(self, added_environ={**self.added_environ, **variables})
 
@@ -207,7 +207,7 @@ class Workdir(Struct, frozen=True, dict=True):
         """Parse the stdout of the command with these arguments. Raises TerraformError."""
         try:
             return json.loads(stdout, **hooks)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             command = f"{self.binary.program} {' '.join(arguments[:2])}"
             raise TerraformError(f"{command} printed invalid JSON") from None
 

@@ -40,13 +40,13 @@ def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     start_sweep(tmp_path).result()
 
 
-def left(place: Path, *tool: str) -> "subprocess.Popen[str]":
+def left(place: Path, *tool: str) -> subprocess.Popen[str]:
     """A process that makes a directory and is killed, unless it runs a tool there."""
     environ = {**os.environ, "TMPDIR": str(place)}
     return subprocess.Popen([sys.executable, "-c", LEAVE, *tool], stdout=subprocess.PIPE, text=True, env=environ)
 
 
-def line(process: "subprocess.Popen[str]") -> str:
+def line(process: subprocess.Popen[str]) -> str:
     assert process.stdout is not None
     return process.stdout.readline().strip()
 

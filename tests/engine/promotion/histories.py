@@ -82,7 +82,7 @@ class _Objects:
 
 
 class _States(SettledVersions):
-    def __init__(self, history: "History") -> None:
+    def __init__(self, history: History) -> None:
         super().__init__(SimpleNamespace(access=None), history.snapshot)
         self.reader = RevisionReader(_Objects(history.desired + history.observed))
         self.desired = _Timeline(history.desired)
@@ -103,7 +103,7 @@ class History:
     def states(self) -> SettledVersions:
         return _States(self)
 
-    def write(self, operation, desired=None, observed=None, summary=None, trailers=None) -> "History":
+    def write(self, operation, desired=None, observed=None, summary=None, trailers=None) -> History:
         """Commit documents by their paths. A trailer with the value None is left out."""
         self.hours += 1
         usual = {
@@ -120,7 +120,7 @@ class History:
                 ref.append(SimpleNamespace(id=f"{letter}{self.hours:02}", files=ref[-1].files | files, **fields))
         return self
 
-    def deploy(self, *commits: str, settles: bool = True, trailers=None, **units: Any) -> "History":
+    def deploy(self, *commits: str, settles: bool = True, trailers=None, **units: Any) -> History:
         """Reconcile each commit. `units` are desired documents; by default, `web` changes with every commit."""
         for commit in commits:
             self._deploy(commit, units or {"web": unit(version=commit)}, settles, trailers or {})
@@ -144,14 +144,14 @@ class History:
         results = {PATHS.observed(name): each for name, each in executed.items()}
         self.write("reconcile", wanted, results or None, trailers={trailer.SOURCE_COMMIT: commit} | trailers)
 
-    def attest(self, result: str, name: str = "qa", scope: str = ENVIRONMENT_SCOPE) -> "History":
+    def attest(self, result: str, name: str = "qa", scope: str = ENVIRONMENT_SCOPE) -> History:
         """Record a result for the current receipts."""
         state = self.snapshot
         subject = receipt_subject(state.observed[scope]) if scope else Subject(receipts=state.settled.receipts)
         document = Attestations(subject, {name: Attestation(AttestationResult(result), hour(self.hours + 1), "")})
         return self.write("attest", observed={PATHS.attestations(scope): document})
 
-    def verify(self, *statuses: str) -> "History":
+    def verify(self, *statuses: str) -> History:
         """Record each status of `web`: `drifted` or `clean`."""
         for status in statuses:
             at = hour(self.hours + 1)
@@ -159,13 +159,13 @@ class History:
             self.write("verify", observed={PATHS.observation("web", "drift"): found})
         return self
 
-    def observe(self, name: str, trailers=None, **fields: Any) -> "History":
+    def observe(self, name: str, trailers=None, **fields: Any) -> History:
         """Replace fields of a unit's observed document."""
         document = replace(self.snapshot.observed.get(name) or observed(name), **fields)
         self.snapshot = replace(self.snapshot, observed={**self.snapshot.observed, name: document})
         return self.write("reconcile", observed={PATHS.observed(name): document}, trailers=trailers)
 
-    def rewrite(self, squashes: bool = False) -> "History":
+    def rewrite(self, squashes: bool = False) -> History:
         """Give every commit a new ID, as `git filter-repo` does, or keep only the files of the last one."""
         for ref in (self.desired, self.observed):
             if squashes:
@@ -215,7 +215,7 @@ class Pipeline:
         self.errors: dict[str, NylError] = {}
         """The errors of the environments that cannot be read."""
 
-    def declare(self, name: str = "to-staging", **fields: Any) -> "Pipeline":
+    def declare(self, name: str = "to-staging", **fields: Any) -> Pipeline:
         plain = PromotionPath(name, "dev", "staging", EvidenceLevel.PUBLISHED, None, {}, Location("path.yaml"))
         self.paths[name] = replace(plain, **fields)
         return self
@@ -261,7 +261,7 @@ class Pipeline:
         getattr(self, search.path.to_environment).receive(record)
         return record
 
-    def release(self, *commits: str) -> "Pipeline":
+    def release(self, *commits: str) -> Pipeline:
         """Deploy each commit to `dev`, promote it, and deploy it to `staging`."""
         for commit in commits:
             self.dev.deploy(commit)

@@ -79,7 +79,7 @@ class Job:
     """The message of the state commit that records `deployed`; None if the state's history lacks that commit."""
     changes_unit: bool = True
 
-    def start(self, commits: NamedCommits, directory: Path) -> "Checkout":
+    def start(self, commits: NamedCommits, directory: Path) -> Checkout:
         root = commits.repository(directory / "origin", {"main": "v3", **self.refs})
         if self.clone is not None:
             root = commits.clone(root, *self.clone)

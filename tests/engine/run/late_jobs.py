@@ -33,7 +33,7 @@ class Branch:
         self.rules = RunRules()
         self._cleanup = cleanup
 
-    def merge(self, *edits: Edit) -> "Branch":
+    def merge(self, *edits: Edit) -> Branch:
         """Make one commit for each edit."""
         for edit in edits:
             edit(self.world)
@@ -42,7 +42,7 @@ class Branch:
         self.world.git("update-ref", "refs/remotes/origin/main", "HEAD")
         return self
 
-    def start_job(self, *edits: Edit) -> "Branch":
+    def start_job(self, *edits: Edit) -> Branch:
         """Merge the edits, and prepare the job of the last one."""
         self.merge(*edits)
         workspace = Workspace.open(self.world.root, self.world.environ, PatientClock(), lambda _: None, is_local=True)
@@ -53,7 +53,7 @@ class Branch:
         self.estate.inputs = self.own.inputs
         return self
 
-    def deploy(self, *edits: Edit, **options: Any) -> "Branch":
+    def deploy(self, *edits: Edit, **options: Any) -> Branch:
         """Merge the edits, and run the job of the last one."""
         self.start_job(*edits).estate.run(**options)
         written = (document for document in self.estate.state.desired.values() if document.source_commit == S)

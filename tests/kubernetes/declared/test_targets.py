@@ -152,5 +152,5 @@ HUB, OTHER_HUB = cluster("hub", OWN, "hub"), cluster("other-hub", OWN)
 )
 def test_a_cluster_is_recognized_under_another_name(one, other, hubs, shares_cluster, shares_argocd):
     clusters = cluster("one", *one), cluster("other", *other)
-    first, second = map(ClusterRoute, clusters, hubs or clusters)
+    first, second = map(ClusterRoute, clusters, hubs or clusters, strict=False)
     assert (first.shares_cluster(second), first.shares_argocd(second)) == (shares_cluster, shares_argocd)

@@ -31,17 +31,17 @@ MARKUP = "</script></svg>\"'><img src=x onerror=alert(1)>{{7*7}}&amp;"
 
 
 @pytest.fixture(scope="module")
-def browser() -> "Iterator[Browser]":
+def browser() -> Iterator[Browser]:
     with chromium() as started:
         yield started
 
 
 @pytest.fixture
-def visit(browser: "Browser", tmp_path: Path) -> Iterator[Visit]:
+def visit(browser: Browser, tmp_path: Path) -> Iterator[Visit]:
     """Open a report. Any other request, script error or policy violation fails the test."""
     path, requests, errors = tmp_path / "status.html", [], []
 
-    def open_page(report: Report, **options: Any) -> "Page":
+    def open_page(report: Report, **options: Any) -> Page:
         path.write_text(html_text(report), "utf-8")
         page = browser.new_page(offline=True, **options)
         page.on("request", lambda request: requests.append(request.url))
@@ -56,7 +56,7 @@ def visit(browser: "Browser", tmp_path: Path) -> Iterator[Visit]:
     assert (requests, errors) == ([path.as_uri()], [])
 
 
-def visible(page: "Page", selector: str) -> list[str]:
+def visible(page: Page, selector: str) -> list[str]:
     """Return the leading text of each visible element."""
     return page.evaluate(
         """selector => [...document.querySelectorAll(selector)]

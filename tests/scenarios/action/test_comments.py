@@ -32,7 +32,7 @@ def sha(world: World) -> str:
 
 
 @pytest.fixture
-def plans(runner: Runners, server: GitHubServer, sha: str) -> "Plans":
+def plans(runner: Runners, server: GitHubServer, sha: str) -> Plans:
     server.pulls = [Pull(head_sha=sha, merge_sha=sha)]
     return Plans(runner, server)
 

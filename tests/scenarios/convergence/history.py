@@ -94,7 +94,7 @@ class Commit:
 
     id: str
     declarations: Declarations
-    parents: tuple["Commit", ...] = ()
+    parents: tuple[Commit, ...] = ()
 
     @cached_property
     def units(self) -> Units:
@@ -104,11 +104,11 @@ class Commit:
     def policies(self) -> Mapping[str, Policy]:
         return {name: each for name, each in self.declarations.items() if isinstance(each, Policy)}
 
-    def ancestors(self) -> set["Commit"]:
+    def ancestors(self) -> set[Commit]:
         """This commit and all that it contains."""
         return {self}.union(*(parent.ancestors() for parent in self.parents))
 
-    def first_parents(self) -> list["Commit"]:
+    def first_parents(self) -> list[Commit]:
         """The branch's commits, newest first."""
         return [self, *(self.parents[0].first_parents() if self.parents else ())]
 

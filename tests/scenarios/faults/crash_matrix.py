@@ -216,7 +216,7 @@ class Matrix:
     points: list[str] = field(default_factory=list)
 
     @classmethod
-    def of(cls, story: Story, folder: Path, forks: Forks) -> "Matrix":
+    def of(cls, story: Story, folder: Path, forks: Forks) -> Matrix:
         """Builds the story's world, and finds the points that its operation passes."""
         folder.mkdir(parents=True, exist_ok=True)
         world = EffectsWorld.build(folder / "case", forks, story.fleet)

@@ -259,7 +259,7 @@ class Model:
     def _listed(self) -> set[str]:
         return {name for name, unit in self.units.items() if unit.declared}
 
-    def _copy(self) -> "Model":
+    def _copy(self) -> Model:
         from copy import deepcopy
 
         return deepcopy(self)

@@ -40,7 +40,7 @@ class Track:
     _clones: list[Path] = field(default_factory=list)
 
     @classmethod
-    def of(cls, folder: Path, forks: Forks) -> "Track":
+    def of(cls, folder: Path, forks: Forks) -> Track:
         """Builds it: everything reconciled once."""
         folder.mkdir(parents=True, exist_ok=True)
         world = EffectsWorld.build(folder / "case", forks, FLEET)

@@ -34,7 +34,7 @@ class Outcome:
     def mentions(self, text: str) -> bool:
         return text in json.dumps(self.report)
 
-    def followed_by(self, other: "Outcome") -> "Outcome":
+    def followed_by(self, other: Outcome) -> Outcome:
         """The outcome of both commands together, with the second one's report."""
         has_run_scripts = self.has_run_scripts or other.has_run_scripts
         return Outcome(self.code or other.code, other.report, self.results | other.results, has_run_scripts)
@@ -79,7 +79,7 @@ class System:
     first_commit: str = ""
 
     @classmethod
-    def empty(cls, directory: Path, style: Style, release: Path | None = None) -> "System":
+    def empty(cls, directory: Path, style: Style, release: Path | None = None) -> System:
         """A new project without units or resources."""
         world = World(directory)
         (directory / "cloud").mkdir()

@@ -26,7 +26,7 @@ class Site:
         self.core = f"/api/v1/namespaces/{self.namespace}"
         api.write_kubeconfig(self.kubeconfig)
 
-    def release(self, *objects: dict[str, Any]) -> "Site":
+    def release(self, *objects: dict[str, Any]) -> Site:
         metadata = {"name": "web", "namespace": self.namespace}
         release = {"apiVersion": "k8s.nyl/v1", "kind": "Release", "metadata": metadata}
         self.world.write(WEB, yaml.safe_dump_all([release, *objects]))

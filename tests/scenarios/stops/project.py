@@ -32,24 +32,24 @@ class Project(World):
         self.variables = {"PYTHONPATH": paths, "DISKS": str(self.disks)}
         self.environ |= self.variables
 
-    def disk(self, name: str = "db", zone: Any = "a", labels: dict[str, str] | None = None, **spec: Any) -> "Project":
+    def disk(self, name: str = "db", zone: Any = "a", labels: dict[str, str] | None = None, **spec: Any) -> Project:
         """Declare a disk whose output is its zone."""
         spec = {"values": {"zone": zone}, "outputs": {"zone": {"type": "string"}}} | spec
         kind = spec.pop("kind", "Disk")
         self.write(f"units/{name}.yaml", resource("disks.nyl.example/v1", kind, name, spec, labels))
         return self
 
-    def bystander(self, labels: dict[str, str] | None = None) -> "Project":
+    def bystander(self, labels: dict[str, str] | None = None) -> Project:
         """Declare the bystander. Its spec resembles no other, so that nyl suspects no rename."""
         return self.disk(BYSTANDER, labels=labels, values={"zone": "z", "backup": True}, outputs={})
 
-    def deploy(self, *options: str, exits: int = 2) -> "Project":
+    def deploy(self, *options: str, exits: int = 2) -> Project:
         """Commit and reconcile. The bystander's pending teardown causes exit code 2."""
         self.commit()
         self.reconcile(*options, exits=exits)
         return self
 
-    def drop(self, *names: str) -> "Project":
+    def drop(self, *names: str) -> Project:
         """Remove units from source."""
         for name in names:
             self.remove(f"units/{name}.yaml")
@@ -59,7 +59,7 @@ class Project(World):
         """Change a disk outside nyl, so that the next execution replaces it."""
         (self.disks / name).write_text(zone)
 
-    def fault(self, fault: str, name: str = "db") -> "Project":
+    def fault(self, fault: str, name: str = "db") -> Project:
         """Make a disk's operations end with a fault. An empty one repairs the disk."""
         (self.disks / f"{name}.fault").write_text(fault)
         return self

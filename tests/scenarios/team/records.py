@@ -26,7 +26,7 @@ class Commit:
     sha: str
     subject: str
     resources: Resources
-    parent: "Commit | None" = None
+    parent: Commit | None = None
     token: str = ""
     """The secret. It is not a resource, because a rollback must not restore it."""
     trees: str = ""
@@ -34,7 +34,7 @@ class Commit:
     is_hotfix: bool = False
 
     @property
-    def base(self) -> "Commit":
+    def base(self) -> Commit:
         """The commit of `main` that a hotfix branches from, or else this commit."""
         return self.parent.base if self.is_hotfix else self
 
@@ -47,7 +47,7 @@ class Commit:
         """The resources whose deployment fails."""
         return [name for name, value in self.resources.items() if value.endswith("-failing")]
 
-    def is_after(self, other: "Commit") -> bool:
+    def is_after(self, other: Commit) -> bool:
         return self.parent is not None and (self.parent.sha == other.sha or self.parent.is_after(other))
 
 

@@ -200,7 +200,7 @@ def _comparable(value: Any, other: Any) -> Any:
         return 0.0
     try:
         return float(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return float("nan")
 
 

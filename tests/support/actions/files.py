@@ -14,7 +14,7 @@ class RunnerFiles:
     folder: Path
 
     @classmethod
-    def create(cls, folder: Path) -> "RunnerFiles":
+    def create(cls, folder: Path) -> RunnerFiles:
         """Empty files in a directory of their own."""
         folder.mkdir(parents=True)
         files = cls(folder)

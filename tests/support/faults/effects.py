@@ -133,7 +133,7 @@ class EffectsWorld:
         """Run ref commits whose push lost its response. The units that they list as starting never started."""
 
     @classmethod
-    def build(cls, tmp: Path, forks: Forks, fleet: Sequence[UnitPlan] = FLEET) -> "EffectsWorld":
+    def build(cls, tmp: Path, forks: Forks, fleet: Sequence[UnitPlan] = FLEET) -> EffectsWorld:
         """A world with these units, committed, and state initialised."""
         world = cls(tmp, forks)
         for directory in ("world", "control"):
@@ -151,26 +151,26 @@ class EffectsWorld:
 
     # Source
 
-    def write(self, path: str, text: str) -> "EffectsWorld":
+    def write(self, path: str, text: str) -> EffectsWorld:
         """Writes a file of the project."""
         target = self.project / path
         target.parent.mkdir(parents=True, exist_ok=True)
         target.write_text(text)
         return self
 
-    def declare(self, *units: UnitPlan) -> "EffectsWorld":
+    def declare(self, *units: UnitPlan) -> EffectsWorld:
         """Declares units, or declares them again."""
         for unit in units:
             self.write(f"units/{unit.name}.yaml", unit.text)
         return self
 
-    def remove(self, *units: str) -> "EffectsWorld":
+    def remove(self, *units: str) -> EffectsWorld:
         """Takes units out of source."""
         for unit in units:
             (self.project / f"units/{unit}.yaml").unlink()
         return self
 
-    def commit(self) -> "EffectsWorld":
+    def commit(self) -> EffectsWorld:
         """Commits and pushes everything."""
         self.git("add", "-A")
         self.git("commit", "-q", "--allow-empty", "-m", "Change")
@@ -258,7 +258,7 @@ class Template:
     later: float
 
     @classmethod
-    def of(cls, world: EffectsWorld, kept: Path) -> "Template":
+    def of(cls, world: EffectsWorld, kept: Path) -> Template:
         """Takes a world away and keeps it."""
         world.tmp.rename(kept)
         return cls(kept, world.tmp, world.forks, world.later)

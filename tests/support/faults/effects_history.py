@@ -77,7 +77,7 @@ class StateReader:
         ref = f"refs/heads/nyl/{environment}/{name}"
         return self._git("rev-list", "--first-parent", "--reverse", ref).split()
 
-    def _commit(self, objects: "_Objects", commit: str, folder: str) -> StateCommit:
+    def _commit(self, objects: _Objects, commit: str, folder: str) -> StateCommit:
         tree, parents, message = objects.commit(commit)
         found = {}
         for path, oid in objects.files(tree):
@@ -100,7 +100,7 @@ class _Objects:
             ["git", "-C", str(repository), "cat-file", "--batch"], stdin=subprocess.PIPE, stdout=subprocess.PIPE
         )
 
-    def __enter__(self) -> "_Objects":
+    def __enter__(self) -> _Objects:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -25,12 +25,12 @@ class Gate:
         """The line of a script that waits while the gate is closed."""
         return f"while [ -e '{self.world.tmp / self.name}' ]; do sleep 0.05; done"
 
-    def close(self) -> "Gate":
+    def close(self) -> Gate:
         """Lets units wait."""
         (self.world.tmp / self.name).touch()
         return self
 
-    def open(self) -> "Gate":
+    def open(self) -> Gate:
         """Lets the waiting units continue."""
         (self.world.tmp / self.name).unlink(missing_ok=True)
         return self

@@ -62,7 +62,7 @@ class HostileGit:
     folder: Path
 
     @classmethod
-    def configure(cls, environ: dict[str, str], folder: Path) -> "HostileGit":
+    def configure(cls, environ: dict[str, str], folder: Path) -> HostileGit:
         """Replaces the global configuration that `environ` names; messages come in another language, too."""
         hooks, template = folder / "hooks", folder / "template"
         for location in (hooks, template / "hooks"):
@@ -90,7 +90,7 @@ class Decoy:
     folder: Path
 
     @classmethod
-    def lay(cls, folder: Path, environ: dict[str, str]) -> "Decoy":
+    def lay(cls, folder: Path, environ: dict[str, str]) -> Decoy:
         """Makes the repository, with one commit."""
         run_git("init", "-q", "-b", "main", folder, cwd=folder.parent, environ=environ)
         (folder / "file").write_text("decoy\n")

@@ -43,7 +43,7 @@ class ExampleWorld(World):
         if example == "kubernetes-targets":
             self.lock = self._first_state()
 
-    def carry(self) -> "ExampleWorld":
+    def carry(self) -> ExampleWorld:
         """Writes what a build leaves behind, for staging to publish."""
         self.write("build/images.json", f'{{"web": "{NEW_IMAGE}"}}\n')
         return self

@@ -4,14 +4,13 @@ import os
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from tests.support.servers.argocd import ARGO, DIRECTORY, PORT, REFRESH
 from tests.support.servers.kube_api import CERTIFICATE, KubeApi
 from tests.support.servers.workloads import GROUPS, now, settle
 
 _PATIENCE_SECONDS = 200
-_T = TypeVar("_T")
 
 
 class ArgoCD:
@@ -65,7 +64,7 @@ class ArgoCD:
         """Return the message of an Application's latest sync. A sync that has just started has none."""
         return self.application(name).get("status", {}).get("operationState", {}).get("message", "")
 
-    def until(self, condition: Callable[[], _T], *shown: str) -> _T:
+    def until[T](self, condition: Callable[[], T], *shown: str) -> T:
         """Return the first true value of `condition`. A timeout shows the Applications `shown`."""
         deadline = time.monotonic() + _PATIENCE_SECONDS
         while not (value := condition()):

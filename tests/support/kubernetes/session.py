@@ -51,7 +51,7 @@ class Site:
         """The tools' environment variables in addition to PATH and HOME."""
         self.write({"nyl.toml": "", **files})
 
-    def write(self, files: Mapping[str, str | bytes]) -> "Site":
+    def write(self, files: Mapping[str, str | bytes]) -> Site:
         """Writes files of the project."""
         for name, content in files.items():
             path = self.root / self.folder / name
@@ -59,7 +59,7 @@ class Site:
             path.write_bytes(content.encode() if isinstance(content, str) else content)
         return self
 
-    def remove(self, name: str) -> "Site":
+    def remove(self, name: str) -> Site:
         """Deletes a file of the project."""
         (self.root / self.folder / name).unlink()
         return self

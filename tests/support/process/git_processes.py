@@ -26,7 +26,7 @@ class GitRecorder:
     folder: Path
 
     @classmethod
-    def install(cls, folder: Path) -> "GitRecorder":
+    def install(cls, folder: Path) -> GitRecorder:
         """Writes the recording `git` into a new directory."""
         folder.mkdir(parents=True)
         real = shutil.which("git", path=TOOL_PATH)

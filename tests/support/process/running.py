@@ -22,9 +22,7 @@ class Running:
     stderr: TextIO
 
     @classmethod
-    def start(
-        cls, forks: Forks, arguments: Sequence[str | Path], *, cwd: Path, environ: Mapping[str, str]
-    ) -> "Running":
+    def start(cls, forks: Forks, arguments: Sequence[str | Path], *, cwd: Path, environ: Mapping[str, str]) -> Running:
         """Starts nyl, whose output the test may read meanwhile."""
         with tempfile.TemporaryDirectory(dir=forks.folder) as directory:
             outputs = Path(directory, "stdout"), Path(directory, "stderr")

@@ -69,13 +69,13 @@ def _run(
 
 def _start(
     arguments: Sequence[str | Path], directory: Path, environ: Mapping[str, str], terminal: int
-) -> "subprocess.Popen[bytes]":
+) -> subprocess.Popen[bytes]:
     process = subprocess.Popen(arguments, cwd=directory, env=environ, stdin=terminal, stdout=terminal, stderr=terminal)
     os.close(terminal)
     return process
 
 
-def _converse(keyboard: int, process: "subprocess.Popen[bytes]", answers: list[Answer]) -> bytes:
+def _converse(keyboard: int, process: subprocess.Popen[bytes], answers: list[Answer]) -> bytes:
     printed = b""
     while True:
         assert select.select([keyboard], [], [], 120)[0], printed

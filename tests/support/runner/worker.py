@@ -50,7 +50,7 @@ def diagnostics(root: Path) -> str:
 
 
 @contextmanager
-def _started(root: Path, environ: Mapping[str, str]) -> Iterator[tuple["subprocess.Popen[bytes]", BinaryIO]]:
+def _started(root: Path, environ: Mapping[str, str]) -> Iterator[tuple[subprocess.Popen[bytes], BinaryIO]]:
     worker_input, messages = os.pipe()
     replies, worker_output = os.pipe()
     command = [*_NAMESPACES, root / "bin/Runner.Worker", "spawnclient", str(worker_input), str(worker_output)]

@@ -93,7 +93,7 @@ def _digest(data: bytes) -> str:
 
 class _Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
-    server: "_Listener"
+    server: _Listener
 
     def do_GET(self) -> None:
         offered = self.server.offered

@@ -89,7 +89,7 @@ def docker_engine(store: str | None = STORE) -> Iterator[DockerEngine]:
         yield engine
 
 
-def _wait_until_ready(process: "subprocess.Popen[bytes]", log: Path) -> None:
+def _wait_until_ready(process: subprocess.Popen[bytes], log: Path) -> None:
     deadline = time.monotonic() + 120
     while "API listen on" not in log.read_text():
         assert process.poll() is None, log.read_text()

@@ -156,7 +156,7 @@ def buildah_environment() -> dict[str, str]:
     return {"STORAGE_DRIVER": "vfs", "BUILDAH_ISOLATION": "chroot", "CONTAINERS_STORAGE_CONF": str(settings)}
 
 
-def _address(log: Path, server: "subprocess.Popen[bytes]") -> str:
+def _address(log: Path, server: subprocess.Popen[bytes]) -> str:
     end = time.monotonic() + _SECONDS
     while time.monotonic() < end and server.poll() is None:
         found = re.search(r"listening on ([\d.]+:\d+)", log.read_text())
@@ -166,6 +166,6 @@ def _address(log: Path, server: "subprocess.Popen[bytes]") -> str:
     raise AssertionError(log.read_text())
 
 
-def _end(server: "subprocess.Popen[bytes]") -> None:
+def _end(server: subprocess.Popen[bytes]) -> None:
     server.kill()
     server.wait()

@@ -128,7 +128,7 @@ def _node(api: KubeApi, cgroup: str) -> Iterator[None]:
             api.wait_for("/api/v1/nodes/node")
             kubeconfig = f"--kubeconfig={_DIRECTORY}/kubeconfig"
             _run("kubectl", kubeconfig, "wait", "node/node", "--for=condition=Ready", "--timeout=2m")
-        except (TimeoutError, subprocess.CalledProcessError):
+        except TimeoutError, subprocess.CalledProcessError:
             subprocess.run(["tail", "-n5", "containerd.log", "kubelet.log"], cwd=_DIRECTORY, stdout=sys.stderr)
             sys.exit("error: This machine cannot run a Kubernetes node: kubelet did not become ready.")
         yield

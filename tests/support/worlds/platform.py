@@ -52,7 +52,7 @@ class PlatformWorld(World):
         self.write("environments/place.yaml", group)
         self.initialise("dev", "staging", "prod")
 
-    def change(self, path: str, old: str, new: str) -> "PlatformWorld":
+    def change(self, path: str, old: str, new: str) -> PlatformWorld:
         """Commits and pushes another text in a file."""
         text = (self.project / path).read_text()
         assert old in text

@@ -19,12 +19,12 @@ class PublicationWorld(TreeWorld):
         self.environment("dev").with_image().image().publication()
         self.reads({"unit": "image", "output": "reference"})
 
-    def image(self, reference: str = IMAGE, **spec: Any) -> "PublicationWorld":
+    def image(self, reference: str = IMAGE, **spec: Any) -> PublicationWorld:
         """Declares the unit that gives the image."""
         self.unit("image", writes={"reference": reference}, **spec)
         return self
 
-    def publication(self, name: str = "kubernetes", target: str = "prod", **spec: Any) -> "PublicationWorld":
+    def publication(self, name: str = "kubernetes", target: str = "prod", **spec: Any) -> PublicationWorld:
         """Declares a unit that publishes a target."""
         document = {
             "apiVersion": "units.gitops.nyl/v1",
@@ -35,7 +35,7 @@ class PublicationWorld(TreeWorld):
         self.write(f"units/{name}.yaml", yaml.safe_dump(document, sort_keys=False))
         return self
 
-    def reads(self, reference: dict[str, str], name: str = "image") -> "PublicationWorld":
+    def reads(self, reference: dict[str, str], name: str = "image") -> PublicationWorld:
         """Binds an input of the Release to a unit."""
         self.bind(
             f"{{platform/web: {{{name}: {{fromUnit: {yaml.safe_dump(reference, default_flow_style=True).strip()}}}}}}}"

@@ -65,5 +65,5 @@ def _first_pair(object_format: str) -> Path:
 
 
 @cache
-def _everything() -> "TemporaryDirectory[str]":
+def _everything() -> TemporaryDirectory[str]:
     return TemporaryDirectory(prefix="nyl-repositories-")

@@ -53,7 +53,7 @@ class RolloutWorld(ClusterWorld):
         """Return the name of a Release's Application and namespace."""
         return f"{self.name}-{release}"
 
-    def cluster(self, context: str = CONTEXT) -> "RolloutWorld":
+    def cluster(self, context: str = CONTEXT) -> RolloutWorld:
         spec = {
             "destination": {"server": "https://kubernetes.default.svc"},
             "kubernetes": {"kubeVersion": "v1.34.3"},
@@ -61,21 +61,21 @@ class RolloutWorld(ClusterWorld):
         }
         return self.declare("cluster.yaml", resource("Cluster", "cluster", spec))
 
-    def target(self, name: str = "", prefix: str = "", file: str = "target.yaml", **spec: Any) -> "RolloutWorld":
+    def target(self, name: str = "", prefix: str = "", file: str = "target.yaml", **spec: Any) -> RolloutWorld:
         publication = {"revision": "deploy", "repository": {"repoURL": f"file://{self.origin}"}}
         publication |= {"pathPrefix": prefix} if prefix else {}
         spec = {"clusterRef": {"name": "cluster"}, "publication": publication} | spec
         return self.declare(file, resource("DeploymentTarget", name or self.name, spec))
 
-    def group(self, name: str = "shop", **spec: Any) -> "RolloutWorld":
+    def group(self, name: str = "shop", **spec: Any) -> RolloutWorld:
         spec = {"syncPolicy": AUTOMATED, "applicationNameTemplate": self.of("{{ release.name }}")} | spec
         return self.declare(f"groups/{name}.yaml", resource("ApplicationGroup", name, spec))
 
-    def publication(self, **spec: Any) -> "RolloutWorld":
+    def publication(self, **spec: Any) -> RolloutWorld:
         unit = resource("KubernetesPublication", "kubernetes", {"target": self.name} | spec, "units.gitops.nyl/v1")
         return self.declare("units/kubernetes.yaml", unit)
 
-    def release(self, name: str, *objects: Any, group: str = "shop", **spec: Any) -> "RolloutWorld":
+    def release(self, name: str, *objects: Any, group: str = "shop", **spec: Any) -> RolloutWorld:
         release = resource("Release", name, spec, "k8s.nyl/v1")
         release["metadata"]["namespace"] = self.of(name)
         return self.declare(f"applications/{group}/{name}.yaml", release, *objects)
@@ -85,7 +85,7 @@ class RolloutWorld(ClusterWorld):
         path = f"{prefix or self.name}/_nyl/catalog/application.argoproj.io/argocd/{catalog or self.catalog}.yaml"
         self.shell(BOOTSTRAP, self.git("show", f"deploy:{path}", cwd=self.origin))
 
-    def deploy(self, *releases: str) -> "RolloutWorld":
+    def deploy(self, *releases: str) -> RolloutWorld:
         """Publish for the first time, apply the catalog, and wait until the Releases are healthy."""
         self.initialise().reconcile(exits=(0, 2))
         self.bootstrap()

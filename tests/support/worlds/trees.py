@@ -34,17 +34,17 @@ class TreeWorld(World):
     def _write(self) -> None:
         self.write("cluster.yaml", CLUSTER).write("group.yaml", GROUP).bind("").data("one")
 
-    def bind(self, inputs: str) -> "TreeWorld":
+    def bind(self, inputs: str) -> TreeWorld:
         """Writes the target, with `spec.releaseInputs` in flow style where there are any."""
         self.write("target.yaml", _TARGET + (f"  releaseInputs: {inputs}\n" if inputs else ""))
         return self
 
-    def data(self, text: str) -> "TreeWorld":
+    def data(self, text: str) -> TreeWorld:
         """Writes the Release."""
         self.write(WEB, RELEASE.replace('"{{ values.region }}"', text))
         return self
 
-    def with_image(self) -> "TreeWorld":
+    def with_image(self) -> TreeWorld:
         """Writes the Release with an input `image` that its ConfigMap has."""
         release = RELEASE.replace("---\n", "spec: {inputs: {image: {type: string, default: none}}}\n---\n", 1)
         self.write(WEB, release.replace('"{{ values.region }}"', "{{ inputs.image }}"))

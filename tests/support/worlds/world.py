@@ -15,7 +15,7 @@ import subprocess
 import textwrap
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import yaml
 
@@ -33,7 +33,7 @@ _READ_DURING_IMPORTS = ("GIT_", "LANG", "LC_", "PYTHON")
 _LOG = "${HOME%/*}/ran.log"
 """The path of `World.log` in a unit's script. It is derived from HOME, so it is also correct in a copy of the world."""
 
-Started: TypeAlias = "Running | subprocess.Popen[str]"
+type Started = Running | subprocess.Popen[str]
 """A nyl command that runs in the background."""
 
 
@@ -67,7 +67,7 @@ class World:
 
     # Writing declarations
 
-    def write(self, path: str, text: str | bytes, mode: int | None = None) -> "World":
+    def write(self, path: str, text: str | bytes, mode: int | None = None) -> World:
         """Write a file in the project. A `.sh` file is executable unless `mode` is given."""
         target = self.project / path
         target.parent.mkdir(parents=True, exist_ok=True)
@@ -76,7 +76,7 @@ class World:
             target.chmod(0o755 if mode is None else mode)
         return self
 
-    def remove(self, path: str) -> "World":
+    def remove(self, path: str) -> World:
         """Delete a file or directory in the project."""
         target = self.project / path
         if target.is_dir() and not target.is_symlink():
@@ -85,7 +85,7 @@ class World:
             target.unlink()
         return self
 
-    def environment(self, name: str = "dev", labels: Mapping[str, str] | None = None, **spec: Any) -> "World":
+    def environment(self, name: str = "dev", labels: Mapping[str, str] | None = None, **spec: Any) -> World:
         """Declare an Environment."""
         return self.write(f"environments/{name}.yaml", declarations.environment(name, labels, **spec))
 
@@ -98,7 +98,7 @@ class World:
         arguments: Sequence[str] = (),
         labels: Mapping[str, str] | None = None,
         **spec: Any,
-    ) -> "World":
+    ) -> World:
         """Declare a Command that runs `scripts/NAME.sh` with `arguments`.
 
         That script logs the unit's name for `ran`, runs `script`, and then writes `writes` as the unit's outputs.
@@ -118,7 +118,7 @@ class World:
             spec.pop("forwardOnly", None)
         return self.write(f"units/{name}.yaml", declarations.command(name, [f"./{path}", *arguments], labels, **spec))
 
-    def pair(self) -> "World":
+    def pair(self) -> World:
         """Declare `dev` with two units: `database`, and `migrate`, which reads its output `host`."""
         self.environment("dev", values={"size": "small"})
         self.unit("database", writes={"host": "db-$1"}, arguments=["{{ values.size }}"])
@@ -218,11 +218,11 @@ class World:
             return self.start_installed(*arguments, cwd=cwd)
         return start_warm(arguments, cwd=cwd or self.project, environ=self.environ)
 
-    def start_installed(self, *arguments: str | Path, cwd: Path | None = None) -> "subprocess.Popen[str]":
+    def start_installed(self, *arguments: str | Path, cwd: Path | None = None) -> subprocess.Popen[str]:
         """Start the installed nyl in the background, in a new process."""
         return start_nyl(nyl_executable(), arguments, cwd=cwd or self.project, environ=self.environ)
 
-    def initialise(self, *environments: str) -> "World":
+    def initialise(self, *environments: str) -> World:
         """Commit all files, and initialize the state of the given environments, or else of `dev`."""
         self.commit("Declare")
         for environment in environments or ("dev",):
@@ -238,7 +238,7 @@ class World:
         """Return the names of the units whose scripts have run since `forget`, in order."""
         return self.log.read_text().split() if self.log.exists() else []
 
-    def forget(self) -> "World":
+    def forget(self) -> World:
         """Empty the log that `ran` reads."""
         self.log.unlink(missing_ok=True)
         return self

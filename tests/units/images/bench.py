@@ -56,7 +56,7 @@ class ImageBench:
         """Everything that was shown."""
         return "\n".join(self.lines)
 
-    def write(self, path: str, text: str = "", place: str = "context") -> "ImageBench":
+    def write(self, path: str, text: str = "", place: str = "context") -> ImageBench:
         """Writes a file of the context, or of a named one."""
         file = self.folder / place / path
         file.parent.mkdir(parents=True, exist_ok=True)

@@ -113,7 +113,7 @@ class _Resolved(Struct, frozen=True):
     limits: RunLimits
     own_inputs: OwnInputs
     """Each unit's inputs without its producers' values, so that they can be compared before the producers have run."""
-    rotations: "Rotations | None"
+    rotations: Rotations | None
     """Finds the units that last ran with a secret that has since changed."""
     warnings: tuple[Diagnostic, ...]
 

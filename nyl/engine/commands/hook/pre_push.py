@@ -194,12 +194,12 @@ class _PushCheck:
         remote_tips = {commit for pushed in self._push.refs if (commit := objects.resolve(pushed.old or ""))}
         return clear_text_errors(self._reader.repository, objects, project, self._files(tree), remote_tips)
 
-    def _files(self, tree: CommitTree) -> "SourceTree":
+    def _files(self, tree: CommitTree) -> SourceTree:
         from nyl.units.source_tree import SourceTree
 
         return SourceTree(tree.entries, self._reader.objects.read_many, self._cache(tree.project_folder), tree.commit)
 
-    def _driver_of(self, unit: RenderedUnit) -> "Driver":
+    def _driver_of(self, unit: RenderedUnit) -> Driver:
         return self._drivers.driver(unit.api_version, unit.kind)
 
     def _state_ref_errors(self) -> tuple[Diagnostic, ...]:
@@ -253,7 +253,7 @@ class _PushCheck:
         file = self._root / folder / FILE_NAME
         try:
             return load_config(file.read_bytes(), str(file))
-        except (OSError, NylError):
+        except OSError, NylError:
             return None
 
     def _discovery(self, folder: str) -> Discovery:

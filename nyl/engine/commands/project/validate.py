@@ -266,7 +266,7 @@ def _resolve_commit(workspace: Workspace, revision: str) -> str:
 
 
 def _missing_unit_warnings(
-    workspace: Workspace, project: Project, inputs: "InputCheck", units: Sequence[RenderedUnit]
+    workspace: Workspace, project: Project, inputs: InputCheck, units: Sequence[RenderedUnit]
 ) -> tuple[Diagnostic, ...]:
     """Warn about directories that a driver could deploy, such as a Terraform root module, but that have no unit."""
     if not analyzes_sources(units, workspace.driver_of):

@@ -158,7 +158,7 @@ def exec_unit_tool(workspace: Workspace, request: ExecRequest, write: Callable[[
     receipt = ledger_of(store, snapshot).facts_of(unit)  # The previous execution's results, for the driver.
     warnings = check_recorded_secrets(workspace, snapshot, [unit])
 
-    def record_and_run(context: "UnitContext") -> _RepairResult:
+    def record_and_run(context: UnitContext) -> _RepairResult:
         masked_arguments = tuple(context.masker.mask(argument) for argument in request.arguments)
         reason = context.masker.mask(request.reason)
         # This omits the ID of `terraform import`, which can be a secret.
@@ -193,7 +193,7 @@ def run_unit_tool(
     recorded: RecordedUnit,
     receipt: ReceiptFacts,
     arguments: Sequence[str],
-    context: "UnitContext",
+    context: UnitContext,
     write: Callable[[str], None],
     progress: Callable[[str], None],
     *,
@@ -229,7 +229,7 @@ def run_unit_tool(
     return replace(outcome, problem=problem, is_unchanged=is_unchanged)
 
 
-def _withdraw(recorder: _RepairRecorder, operation: StateOperation, context: "UnitContext") -> Report | None:
+def _withdraw(recorder: _RepairRecorder, operation: StateOperation, context: UnitContext) -> Report | None:
     """Withdraw a repair, or return None if it stays. The tool has run, so a failure here is only a warning."""
     try:
         report = operate(recorder.workspace, operation, recorder.withdraw)

@@ -58,7 +58,7 @@ def force_unlock(workspace: Workspace, environment: str, unit: str, lock_id: str
     ledger.apply(Edits({name: document}))  # A killed run's document is not in the snapshot yet.
     receipt = ledger.facts_of(name)
 
-    def unlock_in_checkout(context: "UnitContext") -> ToolOutcome:
+    def unlock_in_checkout(context: UnitContext) -> ToolOutcome:
         def show(text: str) -> None:
             for line in text.splitlines():
                 context.sink(line)

@@ -70,7 +70,7 @@ def reinitialize_state(workspace: Workspace, name: str, author: Identity | None)
     return _init_report(name, store, store.initialize_anew(request))
 
 
-def _init_request(workspace: Workspace, author: Identity | None) -> "InitRequest":
+def _init_request(workspace: Workspace, author: Identity | None) -> InitRequest:
     from nyl.state.init import InitRequest
 
     return InitRequest(commit_identity(workspace, author), runner_name(workspace.environ), nyl.__version__)

@@ -90,7 +90,7 @@ def reset_state(workspace: Workspace, environments: tuple[str, ...], reason: str
 
 def _lease_request(
     workspace: Workspace, store: StateStore, identity: Identity, wait_lease: timedelta | None
-) -> "RunRequest":
+) -> RunRequest:
     """Return a lease request that may take over a dead run's lease. The `Transaction` only builds that request."""
     return Transaction(workspace, store, PUBLISH, identity, wait_lease, workspace.head or "", imports=True).request
 

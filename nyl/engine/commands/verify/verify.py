@@ -88,7 +88,7 @@ class _Results(Struct, frozen=True):
     unconfirmed_drift: Mapping[str, str] = {}
     """The recorded drift of the units that could not be checked."""
 
-    def with_state(self, snapshot: StateSnapshot) -> "_Results":
+    def with_state(self, snapshot: StateSnapshot) -> _Results:
         """Fill in `attestations` and `unconfirmed_drift`, as they will be once the checks are recorded in `snapshot`.
 
         Each unit's report gets its attestations too. A unit that could not be checked also gets the health checks that

@@ -27,7 +27,7 @@ _PLANNED = (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
 
 
 def claim_warnings(
-    states: States, prepared: PreparedEnvironment, resolver: "Resolver", only: Set[str] | None, *, planning: bool
+    states: States, prepared: PreparedEnvironment, resolver: Resolver, only: Set[str] | None, *, planning: bool
 ) -> list[Diagnostic]:
     """Return the warnings for the units in `only`, or for all. `planning` is true for `nyl plan`."""
     ledger = resolver.ledger
@@ -49,7 +49,7 @@ def claim_warnings(
     return warnings
 
 
-def _needs_claim_check(unit: CheckedUnit, resolution: "Resolution", ledger: Ledger, *, planning: bool) -> bool:
+def _needs_claim_check(unit: CheckedUnit, resolution: Resolution, ledger: Ledger, *, planning: bool) -> bool:
     """Return whether a unit is a script whose claims have changed, or that a plan expects to run with claims."""
     spec = unit.rendered.spec
     has_named_claims = unit.traits.declares_claims and "claims" in spec
@@ -65,7 +65,7 @@ def _needs_claim_check(unit: CheckedUnit, resolution: "Resolution", ledger: Ledg
     return planning and resolution.status is not DecisionStatus.CURRENT
 
 
-def _is_checked_later(unit: CheckedUnit, resolution: "Resolution", *, planning: bool) -> bool:
+def _is_checked_later(unit: CheckedUnit, resolution: Resolution, *, planning: bool) -> bool:
     """Return whether a unit's plan step or execution reports a conflict, which a warning would only repeat."""
     if planning:
         return resolution.status in _PLANNED and unit.has_plan

@@ -13,7 +13,6 @@ them, because an apply evaluates `fileexists` again. If a provisioner reads one 
 
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TypeVar
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
@@ -24,16 +23,14 @@ from nyl.units.driver import Driver
 from nyl.units.outcomes import Failed, FailureCategory, Uncertain
 from nyl.units.withheld import UnitOperation
 
-_Outcome = TypeVar("_Outcome")
 
-
-def guarded(
-    act: Callable[[UnitContext], _Outcome],
+def guarded[OutcomeT](
+    act: Callable[[UnitContext], OutcomeT],
     context: UnitContext,
     errors: Mapping[Path, NylError],
     driver: Driver,
     operation: UnitOperation,
-) -> _Outcome | Failed:
+) -> OutcomeT | Failed:
     """Call `act`, which runs the unit's driver, and return its outcome.
 
     `errors` maps each encrypted file to an error. If the unit opens a file, it fails with that file's error. The

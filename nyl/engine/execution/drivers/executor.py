@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import ExitStack, contextmanager
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct
 
@@ -65,14 +65,13 @@ if TYPE_CHECKING:
     from nyl.engine.model.policies import PolicyResult
     from nyl.project.loading.discovery import Project
 
-_Outcome = TypeVar("_Outcome")
 _WARNING_PREFIX = "nyl: warning: "
 
 
 @contextmanager
 def open_executor(
     invocation: Invocation, recorded: RecordedUnits, logs: UnitLogs | None = None
-) -> Iterator["UnitExecutor"]:
+) -> Iterator[UnitExecutor]:
     """Create the claim guard and executor for the environment of `recorded`, in the invocation's slots."""
     claims = ClaimGuard(invocation.states, recorded)
     secrets = project_secrets(invocation.workspace, recorded.environment)
@@ -91,7 +90,7 @@ class UnitExecutor(Struct, frozen=True):
     claims: ClaimGuard
     logs: UnitLogs | None = None
     warnings: list[Diagnostic] = []
-    policy_results: "dict[str, tuple[PolicyResult, ...]]" = {}
+    policy_results: dict[str, tuple[PolicyResult, ...]] = {}
     """The results of the policies that checked each unit's latest plan."""
     announced: set[str] = set()
     """The messages of the warnings that were printed with a unit's output."""
@@ -213,7 +212,7 @@ class UnitExecutor(Struct, frozen=True):
             unit, checkouts, check_and_apply, receipt=receipt, is_recorded=True, operation=UnitOperation.TEARDOWN
         )
 
-    def policies_of(self, unit: CheckedUnit, subject: "Project | DesiredUnit") -> "PolicyCheck | None":
+    def policies_of(self, unit: CheckedUnit, subject: Project | DesiredUnit) -> PolicyCheck | None:
         """Return a unit's policies. `subject` is the project for an execution, or the recorded unit for a teardown."""
         if not unit.supports_policies:
             return None
@@ -235,12 +234,12 @@ class UnitExecutor(Struct, frozen=True):
             self.invocation, self.slots, environment, unit.name, operation, applicable, self.policy_results
         )
 
-    def in_parallel(
+    def in_parallel[OutcomeT](
         self,
-        task_of: "Callable[[str, UnitExecutor], Callable[[], _Outcome]]",
+        task_of: Callable[[str, UnitExecutor], Callable[[], OutcomeT]],
         units: Iterable[str],
         needs: Mapping[str, Set[str]] | None = None,
-    ) -> Job[dict[str, _Outcome]]:
+    ) -> Job[dict[str, OutcomeT]]:
         """Run one task per unit on the workers that all environments share. Call this with `yield from`.
 
         `task_of(name, executor)` prepares a unit's task, which starts after the tasks of the units in `needs[name]`.
@@ -252,25 +251,25 @@ class UnitExecutor(Struct, frozen=True):
             self.warnings.extend(executor.warnings)
         return outcomes
 
-    def map(self, call: Callable[[str], _Outcome], units: Iterable[str]) -> dict[str, _Outcome]:
+    def map[OutcomeT](self, call: Callable[[str], OutcomeT], units: Iterable[str]) -> dict[str, OutcomeT]:
         """Run `call` for each unit in new threads, and wait. Unlike `in_parallel`, this works outside a generator."""
         pool = WorkerPool(self.invocation.slot_count)
         job = pool.map(lambda unit: partial(call, unit), set(units))
         by_environment = pool.run({self.environment: job})
         return by_environment[self.environment]
 
-    def work(
+    def work[OutcomeT](
         self,
         unit: CheckedUnit,
         checkouts: UnitCheckouts,
-        act: Callable[[UnitContext], _Outcome],
+        act: Callable[[UnitContext], OutcomeT],
         spec: Mapping[str, Any] | None = None,
         *,
         receipt: ReceiptFacts | None = None,
         is_recorded: bool = False,
         operation: UnitOperation = UnitOperation.PLAN,
         arguments: Sequence[str] = (),
-    ) -> _Outcome | Failed:
+    ) -> OutcomeT | Failed:
         """Create a unit's checkouts, and call `act` with the unit's context. A failure before `act` has no effects.
 
         `spec` is the unit's spec with its references resolved.
@@ -391,16 +390,16 @@ class UnitExecutor(Struct, frozen=True):
         message = error.diagnostic.message.rstrip(".")
         return Failed(FailureCategory.OWNERSHIP, retryable=True, message=message, started=False)
 
-    def _call_driver(
+    def _call_driver[OutcomeT](
         self,
         unit: CheckedUnit,
         checkouts: UnitCheckouts,
-        act: Callable[[UnitContext], _Outcome],
+        act: Callable[[UnitContext], OutcomeT],
         context: UnitContext,
         operation: UnitOperation,
-    ) -> _Outcome | Failed:
+    ) -> OutcomeT | Failed:
         """Call `act`, end the unit's output, and collect its warnings and destroyed resources."""
-        call: Callable[[UnitContext], _Outcome | Failed] = act
+        call: Callable[[UnitContext], OutcomeT | Failed] = act
         if encrypted := checkouts.encrypted_files(context.roots):  # files that the unit must not read
             from nyl.engine.execution.drivers.encrypted_files import guarded
 

@@ -44,7 +44,7 @@ _ABORT_PLAN = Failed(FailureCategory.OWNERSHIP, retryable=True, message="only it
 class ClaimFinder(Struct):
     """Reads the claims of the units that `commit` declares, in any environment. Their producers need not have run."""
 
-    executor: "UnitExecutor"
+    executor: UnitExecutor
     commit: str
     _prepared: dict[str, PreparedEnvironment] = {}
 
@@ -72,7 +72,7 @@ class ClaimFinder(Struct):
             found.append(claims)
             return _ABORT_PLAN
 
-        def plan_until_claims(context: "UnitContext") -> PlanOutcome:
+        def plan_until_claims(context: UnitContext) -> PlanOutcome:
             context.check_claims = record_and_abort
             context.wants_only_claims = True
             return plan(unit.driver, unit.resolved(prepared.name, spec), context, ReceiptFacts())
@@ -106,7 +106,7 @@ class ClaimFinder(Struct):
 
 
 def probe_claims(
-    executor: "UnitExecutor", prepared: PreparedEnvironment, document: DesiredUnit, observed: ObservedUnit | None
+    executor: UnitExecutor, prepared: PreparedEnvironment, document: DesiredUnit, observed: ObservedUnit | None
 ) -> Claims | Failed:
     """Read the claims of a preview's unit that has applied nothing yet. Return {} if it needs no probe or has none.
 
@@ -126,7 +126,7 @@ def probe_claims(
         return {}
     found: list[Claims] = []
 
-    def plan_until_claims(context: "UnitContext") -> Claims | Failed:
+    def plan_until_claims(context: UnitContext) -> Claims | Failed:
         def record_and_abort(claims: Mapping[str, str]) -> Failed:
             if context.claims_are_empty:
                 claims = dict.fromkeys(claims, ABSENT)
@@ -150,7 +150,7 @@ def probe_claims(
     return result
 
 
-def _needs_probe(unit: "CheckedUnit", spec: Mapping[str, Any], observed: ObservedUnit | None) -> bool:
+def _needs_probe(unit: CheckedUnit, spec: Mapping[str, Any], observed: ObservedUnit | None) -> bool:
     can_probe = has_claims(unit.driver, spec) and Capability.PLAN in unit.driver.capabilities(spec)
     if not can_probe:
         return False

@@ -11,7 +11,7 @@ outcome is then `LimitExceeded`, a subclass of `AwaitingApproval` that adds the 
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
@@ -27,16 +27,14 @@ from nyl.units.outcomes import AwaitingApproval, Failed, FailureCategory, Planne
 if TYPE_CHECKING:
     from nyl.engine.execution.drivers.policies import PolicyCheck
 
-_Outcome = TypeVar("_Outcome")
 
-
-def apply_with_submitted_plan(
+def apply_with_submitted_plan[OutcomeT](
     permission: Permission,
     context: UnitContext,
     unit: ResolvedUnit,
-    apply: Callable[[], _Outcome],
-    policies: "PolicyCheck | None",
-) -> _Outcome | AwaitingApproval:
+    apply: Callable[[], OutcomeT],
+    policies: PolicyCheck | None,
+) -> OutcomeT | AwaitingApproval:
     """Run the driver with `apply`. The driver submits its plan to `context.check_plan`, which this function sets."""
     from nyl.units.execution import sanitized_plan
 
@@ -80,15 +78,15 @@ def apply_with_submitted_plan(
     return outcome
 
 
-def apply_after_separate_plan(
+def apply_after_separate_plan[OutcomeT](
     permission: Permission,
     context: UnitContext,
     plan: Callable[[], PlanOutcome],
-    apply: Callable[[], _Outcome],
-    policies: "PolicyCheck | None" = None,
+    apply: Callable[[], OutcomeT],
+    policies: PolicyCheck | None = None,
     *,
     driver_compares_digest: bool = True,
-) -> _Outcome | Failed | AwaitingApproval:
+) -> OutcomeT | Failed | AwaitingApproval:
     """Call `plan`, check the result, and then call `apply`, for a driver that does not submit its plan.
 
     The driver finds the checked plan's digest in `context.approved_digest`, and must stop if its change differs. If the
@@ -139,7 +137,7 @@ def _with_text(
 
 
 def _failure_or_stop(
-    permission: Permission, planned: Planned, context: UnitContext, policies: "PolicyCheck | None"
+    permission: Permission, planned: Planned, context: UnitContext, policies: PolicyCheck | None
 ) -> Failed | Stop | None:
     """Return `Failed` if a policy rejects the plan, a `Stop` if it needs an approval, or None if it may be applied."""
     if policies is None:

@@ -128,7 +128,7 @@ class PolicyCheck(Struct, frozen=True):
         return f"{name} from {version.origin}" if len(namesakes) > 1 else name
 
     def _run_program(
-        self, version: PolicyVersion, document: bytes, context: UnitContext, admitted: Admitted, output: "_Output"
+        self, version: PolicyVersion, document: bytes, context: UnitContext, admitted: Admitted, output: _Output
     ) -> tuple[PolicyOutcome, str]:
         """Check out the policy's files and run its program, until its own timeout or the unit's."""
         policy = version.policy

@@ -44,7 +44,7 @@ _SHOWN = 20
 
 @contextmanager
 def watch_reads(
-    workspace: Workspace, environment: str, unit: CheckedUnit, place: UnitCheckouts, slot: Slot, context: "UnitContext"
+    workspace: Workspace, environment: str, unit: CheckedUnit, place: UnitCheckouts, slot: Slot, context: UnitContext
 ) -> Iterator[None]:
     """Watch the unit's checkout during the block. Sets `context.reads` and `context.unlisted_reads`, and may warn."""
     spec = unit.rendered.spec
@@ -73,7 +73,7 @@ def watch_reads(
         _warn_once(unit, unlisted, request.inputs, content, context)
 
 
-def receipt_reads(context: "UnitContext", previous: ReceiptFacts, place: UnitCheckouts) -> Mapping[str, str]:
+def receipt_reads(context: UnitContext, previous: ReceiptFacts, place: UnitCheckouts) -> Mapping[str, str]:
     """Return the `reads` of a new receipt. If they are unknown, as on macOS, assume the same files as last time."""
     if context.reads is not None:
         return context.reads
@@ -85,7 +85,7 @@ def _warn_once(
     unlisted: Collection[str],
     listed: Collection[str],
     content: CommitContent,
-    context: "UnitContext",
+    context: UnitContext,
 ) -> None:
     """Warn about the unlisted files that the receipt does not name, and set the names for the next receipt."""
     recorded = set(context.receipt.unlisted_reads)

@@ -210,7 +210,7 @@ def approver_of(printed: bytes) -> Approver:
 def _parse_object(printed: bytes) -> dict[str, Any]:
     try:
         response = json.loads(printed.decode())
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise ValueError("its output is not JSON") from None
     if not isinstance(response, dict):
         raise ValueError("its output is not one JSON object")

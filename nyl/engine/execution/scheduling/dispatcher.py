@@ -77,7 +77,7 @@ class Dispatcher:
         While the scheduler retries a push, it pops entries to save them locally. `ended` still returns those results.
         """
 
-    def __enter__(self) -> "Dispatcher":
+    def __enter__(self) -> Dispatcher:
         return self
 
     def __exit__(self, *_: object) -> None:

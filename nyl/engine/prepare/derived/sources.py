@@ -12,7 +12,7 @@ calls the driver's hooks. For a Terragrunt unit:
 import posixpath
 from collections.abc import Callable, Iterable, Mapping, Set
 from functools import partial
-from typing import Self, TypeVar
+from typing import Self
 
 from msgspec import Struct
 
@@ -35,8 +35,6 @@ from nyl.units.driver import Driver
 from nyl.units.inputs import DeclaredSource, SourceField
 from nyl.units.source_analysis import Link, Links, UnitDirectory
 from nyl.units.source_tree import SourceTree
-
-_T = TypeVar("_T")
 
 
 class _OpenedDirectory(Struct, frozen=True):
@@ -135,13 +133,13 @@ class AnalyzedSources:
             return ()
         return self._analyze_if_available(environment, unit, analysis.source, analysis.sensitive_outputs)
 
-    def _analyze_if_available(
+    def _analyze_if_available[T](
         self,
         environment: Environment,
         unit: RenderedUnit,
         source: SourceField,
-        analyze: Callable[[UnitDirectory], Iterable[_T]],
-    ) -> tuple[_T, ...]:
+        analyze: Callable[[UnitDirectory], Iterable[T]],
+    ) -> tuple[T, ...]:
         try:
             opened = self._open_directory(environment, unit, source)
         except NylError as error:  # The unit's own environment reports it, and no other may fail because of it.
@@ -151,7 +149,7 @@ class AnalyzedSources:
         if opened is None:
             return ()
 
-        def distinct_results(directory: UnitDirectory) -> tuple[_T, ...]:
+        def distinct_results(directory: UnitDirectory) -> tuple[T, ...]:
             return tuple(dict.fromkeys(analyze(directory)))
 
         return self._analyze(unit, distinct_results, opened.tree, opened.path) or ()
@@ -197,9 +195,9 @@ class AnalyzedSources:
             links = self._analyze(unit, requires, self._trees[key], opened.path) or Links()
         return links.found
 
-    def _analyze(
-        self, unit: RenderedUnit, analyze: Callable[[UnitDirectory], _T], tree: SourceTree, path: str
-    ) -> _T | None:
+    def _analyze[T](
+        self, unit: RenderedUnit, analyze: Callable[[UnitDirectory], T], tree: SourceTree, path: str
+    ) -> T | None:
         """Call a driver's hook, or return None if the directory's symlinks cannot be resolved inside the tree."""
         resolved = tree.resolve(path).path
         if resolved is None:

@@ -125,7 +125,7 @@ class CommitFiles:
             if each.cause in (UnreadableCause.SYMLINK, UnreadableCause.SUBMODULE)
         )
 
-    def unreadable(self, file: str, before: "CommitFiles") -> Unreadable | None:
+    def unreadable(self, file: str, before: CommitFiles) -> Unreadable | None:
         """Check a file that declared a resource in `before`. Return None if it was deleted or still parses."""
         from nyl.project.parsing.envelope_scan import syntax_problem
 
@@ -138,7 +138,7 @@ class CommitFiles:
         problem = syntax_problem(self._stored_bytes(file), before._stored_bytes(file))
         return _unreadable_content(file, problem) if problem else None
 
-    def suspects_since(self, before: "CommitFiles | None", kind: str, name: str) -> Iterator[Unreadable]:
+    def suspects_since(self, before: CommitFiles | None, kind: str, name: str) -> Iterator[Unreadable]:
         """Yield the encoded files, changed since `before`, into which the resource `kind` `name` may have moved.
 
         If `db` has disappeared, a file whose decoded text is available counts only if that text mentions `db`. Without

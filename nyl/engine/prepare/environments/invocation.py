@@ -10,7 +10,7 @@ and the *slots*, which are working directories that serve one unit at a time.
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, Self
 
 from msgspec import Struct
 
@@ -56,7 +56,6 @@ if TYPE_CHECKING:
     from nyl.engine.prepare.units.slot_pool import SlotPool
 
 _MAX_PROMOTION_RETRIES = 4
-_Result = TypeVar("_Result")
 
 
 class Invocation(Struct, dict=True):
@@ -76,7 +75,7 @@ class Invocation(Struct, dict=True):
     """The commit of the --worktree snapshot."""
     base_branch: str | None = None
     """The branch that a planned pull request targets."""
-    _slots: "SlotPool | None" = None
+    _slots: SlotPool | None = None
     checks_policies: bool = True
     """False if no policy applies, as in the removal of a preview."""
 
@@ -91,12 +90,12 @@ class Invocation(Struct, dict=True):
         """The state stores. They are checked for unpublished local work once per invocation."""
         return States(self.workspace)
 
-    def load_policies(self) -> "PolicySet | None":
+    def load_policies(self) -> PolicySet | None:
         """Return any policies in force. The first call may fetch. Raises NylError if they are unreadable."""
         return self._policies if self.checks_policies else None
 
     @cached_property
-    def _policies(self) -> "PolicySet | None":
+    def _policies(self) -> PolicySet | None:
         """The policies of the checked-out commit, together with those of its *base* if it has one.
 
         A pull request's base is the branch that it targets. An outdated checkout's base is the newer tip of the default
@@ -140,7 +139,7 @@ class Invocation(Struct, dict=True):
         """The threads on which the jobs of `interleave` call drivers, one per unit that runs in parallel."""
         return WorkerPool(self.slot_count)
 
-    def interleave(self, jobs: Mapping[str, Job[_Result]]) -> tuple[_Result, ...]:
+    def interleave[ResultT](self, jobs: Mapping[str, Job[ResultT]]) -> tuple[ResultT, ...]:
         """Run one job per environment, each after those of its producers, and return their results in the given order.
 
         Only the drivers' work overlaps. An exception such as KeyboardInterrupt stops the running tools.
@@ -149,7 +148,7 @@ class Invocation(Struct, dict=True):
             return tuple(self.workers.run(jobs, self.producers, self.workspace.cancellation).values())
 
     @contextmanager
-    def open_slots(self) -> Iterator["SlotPool"]:
+    def open_slots(self) -> Iterator[SlotPool]:
         """Provide the directories in which units run. Nested blocks share them, and the outermost removes them."""
         if self._slots is not None:
             yield self._slots
@@ -175,7 +174,7 @@ class Invocation(Struct, dict=True):
         rendered = render_environment(workspace, workspace.worktree.environments[name], source, self.sources)
         return self._prepare(rendered)
 
-    def with_latest_promotion(self, name: str, attempt: Callable[[], _Result]) -> _Result:
+    def with_latest_promotion[ResultT](self, name: str, attempt: Callable[[], ResultT]) -> ResultT:
         """Call `attempt`. If it finds a new promotion under the lease, render that commit and call it again.
 
         Each attempt takes a new lease, because a run records its source commit when it starts.

@@ -10,7 +10,7 @@ import hashlib
 from collections.abc import Iterable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Literal, TypeVar
+from typing import Literal
 
 import msgspec
 from msgspec import Struct
@@ -21,7 +21,6 @@ from nyl.core.sentences import CommandLine, Sentence
 from nyl.engine.rules.plans.permissions import SeenPlan
 from nyl.engine.rules.plans.reviewed_plan import ReviewedPlan, ReviewedUnit, ShownUnit
 
-_Decoded = TypeVar("_Decoded")
 _REPORT_START = b'{\n  "apiVersion"'
 """Identifies the layout in which `nyl.report.documents` writes JSON: one field per line, and two spaces per level."""
 
@@ -135,7 +134,7 @@ def _invalid(file: Path, problem: str, fix: str) -> NylError:
     return NylError(Code.USAGE, f"The plan file {file} {problem}.", fix)
 
 
-def _decode(file: Path, kind: type[_Decoded], fix: str) -> tuple[_Decoded, str]:
+def _decode[Decoded](file: Path, kind: type[Decoded], fix: str) -> tuple[Decoded, str]:
     try:
         content, digest = read_report_file(file)
         return msgspec.json.decode(content, type=kind), digest
@@ -156,6 +155,6 @@ def _without_text(line: bytes) -> bytes:
 def _is_json_string(value: bytes) -> bool:
     try:
         msgspec.json.decode(value, type=str)
-    except (msgspec.DecodeError, ValueError):
+    except msgspec.DecodeError, ValueError:
         return False
     return True

@@ -42,7 +42,7 @@ def template_problems(
     workspace: Workspace,
     project: Project,
     template: EnvironmentTemplate,
-    tree: Callable[[], "SourceTree"],
+    tree: Callable[[], SourceTree],
     name: str | None = None,
     check_inputs: Callable[[Environment, Iterable[CheckedUnit]], Iterable[Diagnostic]] = lambda *_: (),
 ) -> tuple[Diagnostic, ...]:
@@ -104,7 +104,7 @@ def _declared_environment_of(unit: CheckedUnit, projects: Iterable[Project]) -> 
 
 
 def _claim_conflicts(
-    workspace: Workspace, project: Project, tree: Callable[[], "SourceTree"], samples: list[Environment]
+    workspace: Workspace, project: Project, tree: Callable[[], SourceTree], samples: list[Environment]
 ) -> Iterable[Diagnostic]:
     """Return an error for each unit of the samples that claims the same resource as another unit."""
     declared_units = declared_claimants(project, project.folder, tree, workspace.driver_of)
@@ -160,7 +160,7 @@ def _missing_claims_error(unit: CheckedUnit) -> Diagnostic:
 def _is_separate(
     workspace: Workspace,
     project: Project,
-    tree: "SourceTree",
+    tree: SourceTree,
     samples: Mapping[str, Mapping[str, CheckedUnit]],
     name: str,
 ) -> bool:
@@ -170,7 +170,7 @@ def _is_separate(
     return all(is_separate(_read_steps(spec, content, tree), preview) for preview, spec in specs.items())
 
 
-def _read_steps(spec: Data, content: CommitContent, tree: "SourceTree") -> Steps:
+def _read_steps(spec: Data, content: CommitContent, tree: SourceTree) -> Steps:
     from nyl.units.commands.named_files import NamedFiles, without_verify
 
     declared = sorted(content.selected_paths(spec.get("files", ())))

@@ -87,8 +87,8 @@ class ProjectCheck:
         folder: str,
         driver_of: DriverOf,
         tree: _Tree | None = None,
-        workspace: "Workspace | None" = None,
-        repository: "Repository | None" = None,
+        workspace: Workspace | None = None,
+        repository: Repository | None = None,
         *,
         infers_resource_dependencies: bool = True,
     ) -> None:
@@ -105,7 +105,7 @@ class ProjectCheck:
         """The environments that each added environment depends on."""
 
     @classmethod
-    def of_worktree(cls, workspace: "Workspace", *, infers_resource_dependencies: bool = True) -> Self:
+    def of_worktree(cls, workspace: Workspace, *, infers_resource_dependencies: bool = True) -> Self:
         """Return the check that finds all dependencies in the working tree, and may fetch for that."""
         from nyl.engine.prepare.repository.worktree_sources import worktree_source_tree
 
@@ -220,7 +220,7 @@ class ProjectCheck:
         return rendering
 
     @cached_property
-    def _directory_edges(self) -> "DirectoryEdges":
+    def _directory_edges(self) -> DirectoryEdges:
         from nyl.engine.prepare.derived.directories import DirectoryEdges
         from nyl.engine.prepare.derived.sources import AnalyzedSources
 
@@ -229,7 +229,7 @@ class ProjectCheck:
         return DirectoryEdges(sources)
 
     @cached_property
-    def _resource_edges(self) -> "ResourceEdges":
+    def _resource_edges(self) -> ResourceEdges:
         from nyl.engine.prepare.derived.resources import ResourceEdges
 
         return ResourceEdges(self._directory_edges.sources)

@@ -96,7 +96,7 @@ class RecordedUnits(Struct, dict=True):
     _substitutes: dict[tuple[str, str, str], CommitContent] = {}  # by unit name, pointer and missing commit
     _source_commit: str | None = None
     _readers: dict[Repository, ObjectReader] = {}  # by repository
-    _edges: "dict[tuple[str, bool], ResourceEdges]" = {}  # by the arguments of `_edges_at`
+    _edges: dict[tuple[str, bool], ResourceEdges] = {}  # by the arguments of `_edges_at`
 
     def read(self, documents: Iterable[DesiredUnit]) -> Mapping[str, RecordedUnit | NylError]:
         """Return each unit, or the error that prevents loading it.
@@ -185,7 +185,7 @@ class RecordedUnits(Struct, dict=True):
         rendered = replace(unit.rendered, sensitive_reads=tuple(sorted(names)), managed_reads=tuple(sorted(states)))
         return replace(unit, rendered=rendered)
 
-    def _edges_at(self, commit: str, *, may_fetch: bool) -> "ResourceEdges":
+    def _edges_at(self, commit: str, *, may_fetch: bool) -> ResourceEdges:
         """Return which units of a commit read the resources of which others. Pinned units need `may_fetch`."""
         from nyl.engine.prepare.derived.resources import ResourceEdges
         from nyl.engine.prepare.derived.sources import AnalyzedSources

@@ -104,7 +104,7 @@ class StateBranches(Struct, frozen=True):
     """The URL of the project's repository, or its Git directory if it has no remote."""
 
     @classmethod
-    def of(cls, environments: Iterable[Environment], repository: Repository) -> "StateBranches":
+    def of(cls, environments: Iterable[Environment], repository: Repository) -> StateBranches:
         """Collect the environments' branches without contacting a remote."""
         return cls(tuple(StateRefs(env.name, env.state) for env in environments), own_place(repository))
 

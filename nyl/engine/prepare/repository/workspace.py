@@ -133,7 +133,7 @@ class Workspace:
         *,
         is_local: bool = False,
         cancellation: CancellationToken | None = None,
-    ) -> "Workspace":
+    ) -> Workspace:
         """Open the project that contains `cwd`.
 
         Raises NYL-PROJECT-MISSING outside a Git repository, or if neither `cwd` nor a parent has a nyl.toml.
@@ -160,7 +160,7 @@ class Workspace:
     @classmethod
     def unconfigured(
         cls, repository: Repository, environ: Mapping[str, str], clock: Clock, listener: Listener
-    ) -> "Workspace":
+    ) -> Workspace:
         """Return a project with default settings for a working tree that has no nyl.toml yet."""
         assert repository.root is not None
         workspace = cls(repository, _Place(repository.root, folder=""), environ, clock, listener)
@@ -171,7 +171,7 @@ class Workspace:
         """Return whether the invocation was cancelled."""
         return self.cancellation.cancelled
 
-    def track_override(self, snapshot: "StateSnapshot") -> None:
+    def track_override(self, snapshot: StateSnapshot) -> None:
         """Update `overridden_states` with a state that was just read or written.
 
         A state without a possible rollback or hotfix is not kept, because a command may read hundreds of states.
@@ -345,11 +345,11 @@ class Workspace:
     def _clones(self) -> Clones:
         return Clones(self.repository, self.cache_folder, offline=self.is_local)
 
-    def driver_of(self, unit: RenderedUnit) -> "Driver":
+    def driver_of(self, unit: RenderedUnit) -> Driver:
         """Return a unit's driver. Raises NYL-KIND-UNKNOWN and NYL-DRIVER-INVALID."""
         return self.kinds.driver(unit.api_version, unit.kind)
 
-    def recorded_driver(self, unit: "UnitIdentity") -> "Driver | None":
+    def recorded_driver(self, unit: UnitIdentity) -> Driver | None:
         """Return a recorded unit's driver, or None if it is no longer installed."""
         if self.kinds.find(unit.api_version, unit.kind) is None:
             return None

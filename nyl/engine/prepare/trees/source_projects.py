@@ -50,7 +50,7 @@ class SourceProjects:
             self._projects[key] = self._create_project(*key)
         return self._projects[key]
 
-    def resource_edges(self, project: Project, commit: str) -> "ResourceEdges":
+    def resource_edges(self, project: Project, commit: str) -> ResourceEdges:
         """Return the analysis that infers dependencies from a commit's files, as from `terraform_remote_state`."""
         from nyl.engine.prepare.derived.resources import ResourceEdges
         from nyl.engine.prepare.derived.sources import AnalyzedSources
@@ -91,7 +91,7 @@ class SourceProjects:
         head = self._workspace.head
         return None if head is None else self.at(head, environment=secrets_from)
 
-    def _open_session(self, commit: str, secrets_from: str | None) -> "RenderSession":
+    def _open_session(self, commit: str, secrets_from: str | None) -> RenderSession:
         from nyl.engine.prepare.trees.publications import commit_session, open_carry_files
         from nyl.kubernetes.declared.session import RenderOptions
 
@@ -107,19 +107,19 @@ class SourceProjects:
                 self._sessions[commit, secrets_from] = replace(session, secrets=secrets)
             return self._sessions[commit, secrets_from]
 
-    def _open_publication(self, publication: "Publication") -> "PublishedFolder":
+    def _open_publication(self, publication: Publication) -> PublishedFolder:
         """Fetch the published manifests on every call. `_peek_publication` fetches them at most once per command."""
         from nyl.engine.prepare.trees.publications import open_publication
 
         return open_publication(self._workspace, publication, offline=False)
 
-    def _peek_publication(self, publication: "Publication") -> "PublishedFolder | None":
+    def _peek_publication(self, publication: Publication) -> PublishedFolder | None:
         """Return the published manifests for reuse in a render, or None with --local or if the fetch takes too long."""
         from nyl.engine.prepare.trees.publications import peek_publication
 
         return peek_publication(self._workspace, publication)
 
-    def _branch_lock(self, publication: "Publication") -> Lock:
+    def _branch_lock(self, publication: Publication) -> Lock:
         """Return the lock that keeps this process's units from pushing to the same branch concurrently."""
         from nyl.git.config import comparable_url
 
@@ -134,25 +134,25 @@ class SourceProjects:
         url = project_url(self._workspace.repository)
         return shared_url(url) if url else None
 
-    def _committer(self) -> "CommitAuthor":
+    def _committer(self) -> CommitAuthor:
         from nyl.kubernetes.publication.branch_push import CommitAuthor
 
         identity = commit_identity(self._workspace, self._author)
         return CommitAuthor(identity, self._workspace.clock.now().epoch_seconds)
 
-    def _look_up_incarnation(self, index: "Index") -> Incarnation:
+    def _look_up_incarnation(self, index: Index) -> Incarnation:
         """Look up the incarnation of the unit that published `index`. The result has whether it still exists."""
         from nyl.engine.prepare.trees.owner import find_owner
 
         return find_owner(self._workspace, index)
 
-    def _check_project(self, target: "DeploymentTarget", published: "PublishedFolder") -> None:
+    def _check_project(self, target: DeploymentTarget, published: PublishedFolder) -> None:
         """Raise NYL-TREE-FOREIGN if another project published these manifests."""
         from nyl.engine.prepare.trees.owner import check_published_project
 
         check_published_project(self._workspace, target, published)
 
-    def _state_of(self, environment: str) -> "OwnerPlace | None":
+    def _state_of(self, environment: str) -> OwnerPlace | None:
         """Return the repository, ref and path of an environment's state, which published manifests record."""
         from nyl.engine.prepare.trees.owner import owner_place
 

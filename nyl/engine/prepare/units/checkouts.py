@@ -67,7 +67,7 @@ class CheckoutRequest(Struct, frozen=True):
         attribute_files = [path for path in candidates if path in self.content.entries]
         return (*self.paths, *attribute_files)
 
-    def repositories_or_errors(self, *, all_submodules: bool) -> "tuple[Clone | UnavailableSubmodule, ...]":
+    def repositories_or_errors(self, *, all_submodules: bool) -> tuple[Clone | UnavailableSubmodule, ...]:
         """Return a `Clone` for the top-level repository and each submodule, or an error for an unavailable submodule.
 
         The result always covers the submodules among `inputs`. For a full checkout, `all_submodules` adds all
@@ -82,7 +82,7 @@ class CheckoutRequest(Struct, frozen=True):
             return ()
         return finder.find(content.commit, content.entries, to_check_out)
 
-    def available_repositories(self, all_submodules: bool) -> "tuple[Clone, ...]":
+    def available_repositories(self, all_submodules: bool) -> tuple[Clone, ...]:
         """Return the repositories to check out. Raises NYL-SOURCE-MISSING if a submodule in `inputs` is unavailable."""
         required = self.repositories_or_errors(all_submodules=False)
         for repository in required:
@@ -92,13 +92,13 @@ class CheckoutRequest(Struct, frozen=True):
         with_optional = self.repositories_or_errors(all_submodules=all_submodules)
         return tuple(repository for repository in with_optional if not isinstance(repository, UnavailableSubmodule))
 
-    def with_filter_settings(self, clones: "tuple[Clone, ...]") -> "tuple[Clone, ...]":
+    def with_filter_settings(self, clones: tuple[Clone, ...]) -> tuple[Clone, ...]:
         """Add the filter settings for the Git commands that a unit runs. Only a full checkout has `.git` for them."""
         by_root = self._filtered_files_by_root(clones) if self.is_full else ()
         settings = {root: files.checkout_settings for root, files in by_root}
         return tuple(replace(clone, filter_settings=settings.get(clone.path, ())) for clone in clones)
 
-    def _run_filters(self, clones: "tuple[Clone, ...]") -> FilteredContents:
+    def _run_filters(self, clones: tuple[Clone, ...]) -> FilteredContents:
         """Return the bytes or an `UnavailableFile` for each filtered file in the checkout."""
         reader_and_path = {
             posixpath.join(root, path): (files, path)
@@ -111,7 +111,7 @@ class CheckoutRequest(Struct, frozen=True):
             results[path] = files.read(path_in_repository)
         return results
 
-    def replaced_files(self, clones: "tuple[Clone, ...]") -> FilteredContents:
+    def replaced_files(self, clones: tuple[Clone, ...]) -> FilteredContents:
         """Return the files that the unit does not get as Git stores them: filter outputs and encrypted files."""
         return {
             path: result
@@ -125,7 +125,7 @@ class CheckoutRequest(Struct, frozen=True):
             if isinstance(result := contents[path], UnavailableFile):
                 raise result.error(path)
 
-    def missing_content(self, driver: "Driver | None") -> Iterator[Diagnostic]:
+    def missing_content(self, driver: Driver | None) -> Iterator[Diagnostic]:
         """Report unavailable submodules. With a `driver`, also report unavailable files and Git LFS pointers."""
         for repository in self.repositories_or_errors(all_submodules=True):
             if isinstance(repository, UnavailableSubmodule):
@@ -140,7 +140,7 @@ class CheckoutRequest(Struct, frozen=True):
             message = f"The unit's checkout has Git LFS pointers instead of {enumerated(pointers, 3)}."
             yield Diagnostic(Code.SOURCE_INPUT, message, "if the unit reads these files, commit them without Git LFS")
 
-    def _filtered_files_by_root(self, clones: "tuple[Clone, ...]") -> list[tuple[str, FilteredFiles]]:
+    def _filtered_files_by_root(self, clones: tuple[Clone, ...]) -> list[tuple[str, FilteredFiles]]:
         """Return each repository's path in the checkout with its filtered files. The top-level path is empty."""
         by_root = [("", self.filtered), *((clone.path, clone.filtered) for clone in clones)]
         return [(root, files) for root, files in by_root if files is not None]
@@ -169,7 +169,7 @@ class UnitCheckouts(Struct, frozen=True):
             roots[source] = directory.parents[depth - 1] if depth else directory
         return roots
 
-    def warnings(self, environment: str, driver: "Driver | None" = None) -> Iterator[Diagnostic]:
+    def warnings(self, environment: str, driver: Driver | None = None) -> Iterator[Diagnostic]:
         """Return the `missing_content` of all checkouts as warnings."""
         for request in self.layout.requests:
             for problem in request.missing_content(driver):
@@ -212,7 +212,7 @@ def slot_layout(unit: UnitCommits, inputs: UnitInputs) -> SlotLayout:
     return SlotLayout(tuple(requests.values()), index_by_source)
 
 
-def removes_encrypted_files(driver: "Driver") -> bool:
+def removes_encrypted_files(driver: Driver) -> bool:
     """Return whether nyl deletes a checkout's encrypted files. By default, it only makes them unreadable."""
     # Root can read any file. nyl still keeps the files for Terraform, because deleting one would change `fileexists`.
     return traits_of(driver).runs_scripts and os.geteuid() == 0
@@ -223,7 +223,7 @@ def _files_under(files: Collection[str], paths: Iterable[str] | None) -> list[st
     return list(files) if paths is None else paths_under(files, paths)
 
 
-def _report_unavailable(results: FilteredContents, driver: "Driver", *, is_full: bool) -> Iterator[Diagnostic]:
+def _report_unavailable(results: FilteredContents, driver: Driver, *, is_full: bool) -> Iterator[Diagnostic]:
     paths_by_cause: dict[UnavailableFile, list[str]] = {}
     for path, result in results.items():
         if isinstance(result, UnavailableFile):

@@ -60,7 +60,7 @@ class ReferenceScope(Struct, frozen=True):
     """The names of the declared environments, for suggestions in errors."""
     broken: Iterable[str] = ()
     """This environment's units that failed to render."""
-    unreadable: Callable[[str], Sequence["Unreadable"]] = lambda _: ()
+    unreadable: Callable[[str], Sequence[Unreadable]] = lambda _: ()
     """Returns the documents with a given name that nyl could not read."""
     paths: Mapping[str, PromotionPath] = {}
     """The project's PromotionPaths by name, for `fromPromotion` references."""

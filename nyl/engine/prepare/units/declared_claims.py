@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 def declared_claimants(
     project: Project,
     directory: str,
-    tree: Callable[[], "SourceTree"],
+    tree: Callable[[], SourceTree],
     driver_of: Callable[[RenderedUnit], Driver],
     environments: Iterable[Environment] | None = None,
 ) -> Iterator[Claimant]:
@@ -94,7 +94,7 @@ def claim_namespace(driver: Driver | None) -> object:
 def _claimant(
     project: Project,
     directory: str,
-    tree: Callable[[], "SourceTree"],
+    tree: Callable[[], SourceTree],
     environment: str,
     unit: RenderedUnit,
     driver: Driver,

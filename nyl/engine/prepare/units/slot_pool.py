@@ -29,7 +29,7 @@ _MIN_FREE_BYTES = 64 << 20
 
 
 @contextmanager
-def slot_pool(count: int, environ: Mapping[str, str]) -> Iterator["SlotPool"]:
+def slot_pool(count: int, environ: Mapping[str, str]) -> Iterator[SlotPool]:
     """Provide slots in a temporary directory that is created on first use."""
     with ExitStack() as stack:
 
@@ -48,7 +48,7 @@ class Slot(Struct):
 
     folder: Path
     environ: Mapping[str, str]
-    checkouts: "dict[tuple[int, Path, bool], ReusableCheckout]" = {}
+    checkouts: dict[tuple[int, Path, bool], ReusableCheckout] = {}
     """The checkouts that earlier units have left, by `_checkout_key`."""
 
     def prepare(
@@ -64,7 +64,7 @@ class Slot(Struct):
         root_by_source = {source: roots[index] for source, index in unit_checkouts.layout.places.items()}
         return {source: root / unit_checkouts.contents[source].folder for source, root in root_by_source.items()}
 
-    def watch_reads(self, unit_checkouts: UnitCheckouts) -> "Watch | None":
+    def watch_reads(self, unit_checkouts: UnitCheckouts) -> Watch | None:
         """Record which files are read in the prepared checkout of the source commit, until its next reset.
 
         Return None if the files cannot be watched. The slot closes the watch.
@@ -144,7 +144,7 @@ class SlotPool:
             stack.callback(slot.free_space)
             yield slot
 
-    def secondary(self) -> "SlotPool":
+    def secondary(self) -> SlotPool:
         """Return a second pool for policies. A unit keeps its slot while its policy runs, so one pool can deadlock."""
         with self._lock:
             self._secondary = self._secondary or SlotPool(self._make_folder, self._count, self._environ)

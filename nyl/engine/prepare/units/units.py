@@ -7,7 +7,7 @@ For example, `inputs_of` asks the Terraform driver which files `db` reads. A dri
 
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from msgspec import Struct
 
@@ -25,14 +25,12 @@ if TYPE_CHECKING:
     from nyl.units.source_analysis import AnalyzesSource, SourceAnalysis
     from nyl.units.source_project import SourceProject
 
-T = TypeVar("T")
-
 
 class RecordedVersion(Struct, frozen=True):
     """The origin of a unit that runs as nyl's state records it, and not as the run's source commit declares it."""
 
     commit: str
-    project: "SourceProject | None"
+    project: SourceProject | None
     promoted: Mapping[str, Any]
     """The promoted values that the unit had, by the JSON pointers of their references."""
 
@@ -127,7 +125,7 @@ def is_terragrunt(unit: RenderedUnit) -> bool:
     return is_terraform(unit) and bool(unit.spec.get("terragrunt"))
 
 
-def source_analysis(unit: RenderedUnit, driver: Driver) -> "SourceAnalysis | None":
+def source_analysis(unit: RenderedUnit, driver: Driver) -> SourceAnalysis | None:
     """Return the functions with which a driver analyzes a unit's source, if it has any."""
     if not hasattr(driver, "source_analysis"):
         return None
@@ -157,7 +155,7 @@ def inputs_of(unit: RenderedUnit, driver: Driver) -> Inputs:
     return call_driver_hook(unit, "the inputs", lambda: driver.inputs(unit.spec))
 
 
-def call_driver_hook(unit: RenderedUnit, what: str, ask: Callable[[], T]) -> T:
+def call_driver_hook[T](unit: RenderedUnit, what: str, ask: Callable[[], T]) -> T:
     """Call `ask`, which determines `what` for a unit. Any exception but NylError becomes NYL-DRIVER-INVALID."""
     try:
         return ask()

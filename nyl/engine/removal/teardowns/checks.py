@@ -44,7 +44,7 @@ class TeardownChecks(Struct, frozen=True, kw_only=True):
     """Returns the declared units whose files name a leaving unit's directory or read its resources."""
     check_exclusions: _CheckExclusions
     """Raises NylError if the current commits exclude a Terragrunt unit. Otherwise returns its directories there."""
-    preview: "PreviewTeardowns | None"
+    preview: PreviewTeardowns | None
     """Finds a preview's scripts that share another environment's resources. None elsewhere, and in a plan."""
 
 

@@ -33,7 +33,7 @@ def declared_checks(
     *,
     permissions: TeardownPermissions,
     review: ReviewDeletion | None,
-    preview: "PreviewTeardowns | None",
+    preview: PreviewTeardowns | None,
     is_dry_run: bool,
 ) -> TeardownChecks:
     """Return what can stop the teardown of a unit that `prepared` no longer declares."""

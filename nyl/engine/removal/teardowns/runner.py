@@ -27,19 +27,19 @@ TearDownUnit = Callable[[RecordedUnit, DesiredUnit, ReceiptFacts, TeardownOrder,
 class TeardownRunner(Struct, frozen=True):
     """Loads recorded units, checks their claims, and calls their drivers."""
 
-    read: "ReadRecorded"
+    read: ReadRecorded
     """Loads the drivers of recorded units, and the files with which they were deployed."""
     tear_down: TearDownUnit
     claims: ClaimGuard
     """Refuses a teardown whose resources another unit claims."""
     find_claims: FindClaims
     """Reads the claims of a declared unit that has not recorded them yet."""
-    preview: "PreviewTeardowns | None"
+    preview: PreviewTeardowns | None
     """Set in a preview environment, where it provides `read` and `tear_down`."""
 
 
 def teardown_runner(
-    executor: "UnitExecutor",
+    executor: UnitExecutor,
     removals: Removals,
     ledger: Ledger,
     *,

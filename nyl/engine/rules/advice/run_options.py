@@ -38,7 +38,7 @@ class RunOptions(Struct, frozen=True):
     """The --reason with which the run has passed a freeze."""
 
     @classmethod
-    def of(cls, limits: RunLimits) -> "RunOptions":
+    def of(cls, limits: RunLimits) -> RunOptions:
         """Return the --unit, --leaving, --plan, --shown and --no-destroy that set a run's limits."""
         return cls(
             has_units=limits.only is not None,

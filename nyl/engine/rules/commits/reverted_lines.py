@@ -55,18 +55,18 @@ class _Edit(Struct, frozen=True):
     added: Counter[bytes]
 
     @classmethod
-    def between(cls, before: Sequence[bytes], after: Sequence[bytes]) -> "_Edit":
+    def between(cls, before: Sequence[bytes], after: Sequence[bytes]) -> _Edit:
         old = Counter(before)
         new = Counter(after)
         return cls(removed=old - new, added=new - old)
 
-    def shared_with(self, other: "_Edit") -> "_Edit":
+    def shared_with(self, other: _Edit) -> _Edit:
         return _Edit(self.removed & other.removed, self.added & other.added)
 
-    def overlaps(self, other: "_Edit") -> bool:
+    def overlaps(self, other: _Edit) -> bool:
         return bool(self.removed & other.removed or self.added & other.added)
 
-    def is_part_of(self, other: "_Edit") -> bool:
+    def is_part_of(self, other: _Edit) -> bool:
         """Return whether this edit replaces lines, and `other` makes at least the same replacement."""
         # A mere addition or removal does not count. For example, shortening a new block does not revert it.
         is_replacement = bool(self.removed and self.added)
@@ -80,7 +80,7 @@ class _Hunk(Struct, frozen=True):
     start: int
     end: int
 
-    def may_be_undone_by(self, other: "_Hunk") -> bool:
+    def may_be_undone_by(self, other: _Hunk) -> bool:
         """Return whether `other` is in a position where it could undo this hunk."""
         # A removed resource or list item may be restored anywhere. Other hunks must overlap or touch.
         is_removal = self.start == self.end  # The hunk leaves no lines in the source commit.

@@ -141,7 +141,7 @@ class Permission(Struct, frozen=True):
             return []
         return self.loss_guard.volumes.stopped(planned.resources or ())
 
-    def waives_policies(self, planned: Planned, policies: "Sequence[PolicyResult]" = ()) -> bool:
+    def waives_policies(self, planned: Planned, policies: Sequence[PolicyResult] = ()) -> bool:
         """Return whether a person has approved this plan by digest, which overrides its failed policies."""
         return self.with_change_digest(planned, policies).is_approved_by_person(planned)
 
@@ -150,7 +150,7 @@ class Permission(Struct, frozen=True):
         approval = self.approval
         return approval is not None and approval.by_person and approval.digest == planned.digest
 
-    def with_change_digest(self, planned: Planned, policies: "Sequence[PolicyResult]") -> "Permission":
+    def with_change_digest(self, planned: Planned, policies: Sequence[PolicyResult]) -> Permission:
         """Replace this plan's outline digest with its change digest, so that checks compare only that one."""
         outline = outline_digest(planned, policies)
         consents = (replace(each, digest=planned.digest) if each.digest == outline else each for each in self.consents)
@@ -161,7 +161,7 @@ class Permission(Struct, frozen=True):
         return self.approved_digest not in (None, permitted.digest)
 
 
-def outline_digest(planned: Planned, policies: "Sequence[PolicyResult]" = ()) -> str:
+def outline_digest(planned: Planned, policies: Sequence[PolicyResult] = ()) -> str:
     """Return the digest that approves a plan with any values, or "" if its driver reports no outline."""
     if not planned.outline:
         return ""

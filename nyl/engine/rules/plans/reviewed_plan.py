@@ -102,7 +102,7 @@ class ShownUnit(Struct, frozen=True, omit_defaults=True, rename="camel"):
     """Identifies a destructive plan that does not list its resources."""
 
     @classmethod
-    def of(cls, unit: UnitReport) -> "ShownUnit":
+    def of(cls, unit: UnitReport) -> ShownUnit:
         """Return all destructive changes of a planned unit."""
         action = Action.TEARDOWN if unit.verdict is Action.TEARDOWN else Action.EXECUTE
         destroys_without_addresses = bool(unit.destructions) and unit.resources is None
@@ -117,7 +117,7 @@ class ShownUnit(Struct, frozen=True, omit_defaults=True, rename="camel"):
         """What a person accepts by seeing these changes."""
         return SeenPlan(digest=self.change_digest, resources=self.resources, teardown=self.action == Action.TEARDOWN)
 
-    def __or__(self, other: "ShownUnit") -> "ShownUnit":
+    def __or__(self, other: ShownUnit) -> ShownUnit:
         """Combine the changes of both. A teardown outranks an execution, and only the first digest is kept."""
         return ShownUnit(
             self.action if self.action == Action.TEARDOWN else other.action,
@@ -125,7 +125,7 @@ class ShownUnit(Struct, frozen=True, omit_defaults=True, rename="camel"):
             self.change_digest or other.change_digest,
         )
 
-    def covers(self, other: "ShownUnit") -> bool:
+    def covers(self, other: ShownUnit) -> bool:
         """Return whether this includes every change of `other`."""
         combined = self | other
         # The combination drops a second digest, so compare that separately.
@@ -143,7 +143,7 @@ class ReviewDecision(Struct, frozen=True):
     """The options with which another reconcile can overcome the refusal, or None if none can."""
 
     @classmethod
-    def of(cls, stop: Stop) -> "ReviewDecision":
+    def of(cls, stop: Stop) -> ReviewDecision:
         """Return the decision that stops a unit."""
         return cls(refusal=stop.text, cause=stop.cause, lifted_by=stop.lifted_by)
 
@@ -154,23 +154,23 @@ class ReviewDecision(Struct, frozen=True):
             return None
         return Stop(self.cause, self.refusal, self.lifted_by)
 
-    def limited_to_shown(self, shown: Sequence[SeenPlan], *, is_teardown: bool = False) -> "ReviewDecision":
+    def limited_to_shown(self, shown: Sequence[SeenPlan], *, is_teardown: bool = False) -> ReviewDecision:
         """For --shown: permit only the destructive changes that a person saw."""
         limit = self.limit or Permission()
         limit = replace(limit, consents=tuple(shown), destruction_needs_showing=True, is_teardown=is_teardown)
         return replace(self, limit=limit)
 
-    def with_seen_losses(self, shown: Sequence[SeenPlan], losses: Losses) -> "ReviewDecision":
+    def with_seen_losses(self, shown: Sequence[SeenPlan], losses: Losses) -> ReviewDecision:
         """For the GitHub Action: permit a change that can lose data only if a person saw it."""
         limit = replace(self.limit or Permission(), consents=tuple(shown), losses_need_showing=True, losses=losses)
         return replace(self, limit=limit)
 
-    def guarding(self, guard: LossGuard, losses: Losses) -> "ReviewDecision":
+    def guarding(self, guard: LossGuard, losses: Losses) -> ReviewDecision:
         """For --no-destroy, a rollback or a terminal: permit one of the `losses` only if its digest is approved."""
         limit = replace(self.limit or Permission(), loss_guard=guard, losses=losses)
         return replace(self, limit=limit)
 
-    def with_known_states(self, versions: frozenset[str], *, stops_all: bool = False) -> "ReviewDecision":
+    def with_known_states(self, versions: frozenset[str], *, stops_all: bool = False) -> ReviewDecision:
         """For --local: require a digest for deletions unless Terraform's state is one of the `versions`.
 
         With `stops_all`, every other change to a resource needs it too.
@@ -178,7 +178,7 @@ class ReviewDecision(Struct, frozen=True):
         limit = replace(self.limit or Permission(), known_states=versions, unknown_state_stops_all=stops_all)
         return replace(self, limit=limit)
 
-    def without_destruction(self, explanation: str) -> "ReviewDecision":
+    def without_destruction(self, explanation: str) -> ReviewDecision:
         """For a run that is behind its branch: forbid destroying a resource, which the newer commit may still need."""
         limit = self.limit or Permission()
         return replace(self, limit=replace(limit, ceiling=replace(limit.ceiling, newer_commit_message=explanation)))

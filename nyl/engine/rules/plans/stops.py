@@ -49,7 +49,7 @@ _UNKNOWN_STATE = "Terraform's state may have changed since this clone's last pul
 _APPROVAL_OF_PLAN = NeededOptions(approval=True, has_plan=True)
 
 
-def check_change(planned: Planned, permission: Permission, policies: "Sequence[PolicyResult]" = ()) -> Stop | None:
+def check_change(planned: Planned, permission: Permission, policies: Sequence[PolicyResult] = ()) -> Stop | None:
     """Return why a plan must not be applied, or None.
 
     `policies` are the results of the plan's policy checks. A failed check may need a *waiver*, an approval by digest.
@@ -239,7 +239,7 @@ def _destroyed_resources(planned: Planned) -> str:
     return enumerated(change for change in planned.resources if change.is_destructive)
 
 
-def _with_waiver(stop: Stop | None, policies: "Sequence[PolicyResult]") -> Stop | None:
+def _with_waiver(stop: Stop | None, policies: Sequence[PolicyResult]) -> Stop | None:
     if not policies:
         return stop
     from nyl.engine.rules.plans.policies import waiver_reason

@@ -37,7 +37,7 @@ class CommitResult(Struct, frozen=True):
         """Whether the result is only in a run's checkpoint, and not yet in the history."""
         return self.age < 0
 
-    def is_newer_than(self, other: "CommitResult") -> bool:
+    def is_newer_than(self, other: CommitResult) -> bool:
         """Return whether this result was recorded after another."""
         return self.age < other.age
 

@@ -64,7 +64,7 @@ class Version(Struct, frozen=True):
     values: bytes | None = None
 
     @classmethod
-    def of(cls, record: PromotionRecord) -> "Version":
+    def of(cls, record: PromotionRecord) -> Version:
         """Return the version that a record delivers."""
         return cls(record.source_commit, serialized_values(record.values))
 

@@ -80,7 +80,7 @@ class Claimant(Struct, frozen=True):
         """Whether the unit has a receipt or an established claim."""
         return self.applied or bool(established(self.claims))
 
-    def is_same_unit(self, other: "Claimant") -> bool:
+    def is_same_unit(self, other: Claimant) -> bool:
         """Compare recorded units by uid, which survives a rename, and declarations by address and kind."""
         if self.uid and other.uid:
             return self.uid == other.uid

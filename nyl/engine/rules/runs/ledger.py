@@ -123,7 +123,7 @@ class Ledger(Struct, frozen=True, dict=True):
         """The results of the released units that `restore` has brought back."""
         return self._restored
 
-    def copy(self) -> "Ledger":
+    def copy(self) -> Ledger:
         """Return a ledger whose documents and results can change without changing this one."""
         return replace(
             self,
@@ -175,7 +175,7 @@ class Ledger(Struct, frozen=True, dict=True):
         """Keep the units that may now do the job of the scripts that a rollback declares again."""
         self._replacements.update(dict.fromkeys(scripts, newer_units))
 
-    def with_new_names(self, renames: Mapping[str, str]) -> "Ledger":
+    def with_new_names(self, renames: Mapping[str, str]) -> Ledger:
         """Return a copy of a new ledger, in whose snapshot the units are renamed. `renames` maps old to new names."""
         if not renames:
             return self

@@ -5,7 +5,6 @@ run's ref. `ledger.snapshot` is the state that the run read, except that renamed
 """
 
 from collections.abc import Mapping
-from typing import TypeVar
 
 from nyl.core.structs import replace
 from nyl.engine.rules.recovery.dead_run_entries import reconciled_commits
@@ -14,8 +13,6 @@ from nyl.engine.rules.resources.attempts import without_void_attempts
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.state.model.documents import DesiredUnit, EnvironmentRecord, ObservedUnit, SourceOverride
 from nyl.state.model.snapshot import Consumption, Transition
-
-_T = TypeVar("_T")
 
 
 def written_documents(ledger: Ledger) -> tuple[Mapping[str, DesiredUnit | None], Mapping[str, ObservedUnit | None]]:
@@ -64,7 +61,7 @@ def with_renames(transition: Transition, ledger: Ledger) -> Transition:
     )
 
 
-def changed_documents(before: Mapping[str, _T], after: Mapping[str, _T | None]) -> dict[str, _T | None]:
+def changed_documents[T](before: Mapping[str, T], after: Mapping[str, T | None]) -> dict[str, T | None]:
     """Return the documents that differ, by unit. None marks a deleted document."""
     return {unit: after.get(unit) for unit in {**before, **after} if before.get(unit) != after.get(unit)}
 

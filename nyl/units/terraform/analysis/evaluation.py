@@ -56,11 +56,11 @@ class Frame(Struct, frozen=True):
     repeats: Repeats | None = None
     """Shared by the iterations of the enclosing loops. None outside a loop."""
 
-    def in_loop(self) -> "Frame":
+    def in_loop(self) -> Frame:
         """Return the frame from which to `bind` each iteration of a loop."""
         return self if self.repeats else replace(self, repeats=Repeats())
 
-    def bind(self, names: Mapping[str, Value]) -> "Frame":
+    def bind(self, names: Mapping[str, Value]) -> Frame:
         """Return the same context with more variables."""
         return Frame(self.files, {**self.names, **names}, self.ignores_errors, self.repeats)
 
@@ -130,7 +130,7 @@ class Scope:
         loop = frame.in_loop()
         return [loop.bind({name: {"key": key, "value": value}}) for key, value in pairs]
 
-    def children(self, call: HclBlock) -> list["Scope"]:
+    def children(self, call: HclBlock) -> list[Scope]:
         """Return the local modules that a `module` block can refer to: several if its `source` is not fully known."""
 
         def argument(name: str, default: Value) -> Value:

@@ -320,7 +320,7 @@ def _decode(content: bytes) -> Value:
         if b"*" in content and any(isinstance(event, yaml.AliasEvent) for event in yaml.parse(content)):
             return ANY
         return strings(yaml.safe_load(content))
-    except (yaml.YAMLError, ValueError, RecursionError):
+    except yaml.YAMLError, ValueError, RecursionError:
         return ANY
 
 

@@ -40,7 +40,7 @@ class _Block(NamedTuple):
     labels: Sequence[str]
     line: int
     attributes: dict[str, Expression]
-    blocks: list["_Block"]
+    blocks: list[_Block]
 
 
 class BlockRanges(NamedTuple):

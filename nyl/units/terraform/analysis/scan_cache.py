@@ -13,7 +13,7 @@ import hashlib
 import json
 import zlib
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 from msgspec import Struct
 
@@ -26,10 +26,9 @@ from nyl.units.terraform.analysis.configuration import NOT_LITERAL
 from nyl.units.terraform.analysis.values import Value
 from nyl.units.terraform.analysis.variables import RootVariables
 
-_T = TypeVar("_T")
-_Query: TypeAlias = tuple[str, str]
+type _Query = tuple[str, str]
 """The name of a query, and the path or variable that it is about."""
-_VariableSet: TypeAlias = list[list[str]]
+type _VariableSet = list[list[str]]
 """The variable queries of one scan in JSON form, such as `[["value", "stage"], ["workspace", ""]]`."""
 
 _NAMESPACE = "terraform-inputs/12"
@@ -132,10 +131,10 @@ class _RecordingTree(SourceTree):
         self.queries.update(("content", path) for path in paths)
         return self._tree.parse(namespace, paths, parser)
 
-    def remember(self, key: Hashable, compute: Callable[[SourceTree], _T]) -> _T:
+    def remember[T](self, key: Hashable, compute: Callable[[SourceTree], T]) -> T:
         """Keep a value in memory with its queries, so that a scan that reuses the value also records them."""
 
-        def record(tree: SourceTree) -> tuple[_T, set[_Query]]:
+        def record(tree: SourceTree) -> tuple[T, set[_Query]]:
             recording = _RecordingTree(tree)
             return compute(recording), recording.queries
 

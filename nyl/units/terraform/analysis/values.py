@@ -15,11 +15,11 @@ A value is JSON-like data that describes everything an expression can evaluate t
 import itertools
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Any, TypeAlias, TypeGuard
+from typing import Any, TypeGuard
 
 from msgspec import Struct
 
-Value: TypeAlias = Any
+type Value = Any
 
 ANY = "\0"
 CLONE = "\1"
@@ -67,7 +67,7 @@ def apply(function: Callable[..., Value], *arguments: Value) -> Value:
 def _call_or_any(function: Callable[..., Value], arguments: Sequence[Value]) -> Value:
     try:
         return function(*arguments)
-    except (TypeError, ValueError, LookupError):
+    except TypeError, ValueError, LookupError:
         return ANY
 
 

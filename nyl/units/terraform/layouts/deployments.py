@@ -23,7 +23,7 @@ class RootDeployment(Struct, frozen=True):
     """Other fields of the unit's spec."""
     kind: str | None = None
     problems: tuple[AdoptionProblem, ...] = ()
-    project: "AtlantisProject | None" = None
+    project: AtlantisProject | None = None
     needs_workspace: bool = False
     """Nothing else would give each of the module's environments its own state."""
     production_directory: str | None = None

@@ -33,7 +33,7 @@ class Bench:
     def calls(self) -> list[str]:
         return self.world.log.read_text().split() if self.world.log.exists() else []
 
-    def program(self, body: str) -> "Bench":
+    def program(self, body: str) -> Bench:
         self.world.write("print.sh", shell(f"echo call >> '{self.world.log}'\n{body}"))
         self.world.commit()
         return self

@@ -435,7 +435,7 @@ class Claims:
         if find_claims is not None:
             self.calls.append("read_claims_of_new_units")
 
-    def request(self, document: Any, *_: object) -> "Claims | None":
+    def request(self, document: Any, *_: object) -> Claims | None:
         self.calls.append(f"request {document.unit.name}")
         if document.unit.name == "unclaimed":
             return None
