@@ -2,6 +2,7 @@
 
 import inspect
 import re
+from annotationlib import Format, get_annotations
 from collections.abc import Iterator
 from operator import attrgetter
 from pathlib import Path
@@ -57,9 +58,11 @@ INTERNAL_TYPES = {
 def annotations_of(value) -> Iterator[object]:
     """Yield the types of a function's parameters and result, or of a class's public fields, methods and properties."""
     if inspect.isfunction(value):
-        yield from inspect.get_annotations(value).values()
+        yield from get_annotations(value, format=Format.FORWARDREF).values()
     elif inspect.isclass(value):
-        yield from (kind for name, kind in inspect.get_annotations(value).items() if not name.startswith("_"))
+        yield from (
+            kind for name, kind in get_annotations(value, format=Format.FORWARDREF).items() if not name.startswith("_")
+        )
         for name, member in vars(value).items():
             if not name.startswith("_"):
                 yield from annotations_of(member.fget if isinstance(member, property) else member)
@@ -72,7 +75,7 @@ def test_each_type_that_a_driver_constructs_or_compares_is_exported():
     sources = "".join(path.read_text() for path in (ROOT / "nyl").rglob("*.py"))
     own_classes = set(re.findall(r"(?m)^class ([A-Z]\w*)", sources))
 
-    # Some annotations are strings that name a type which only the type checker imports, so compare their text.
+    # Some annotations name a type which only the type checker imports, so compare their text.
     annotations = " ".join(repr(kind) for value in exported.values() for kind in annotations_of(value))
     used_classes = own_classes & set(re.findall(r"\w+", annotations))
 

@@ -29,6 +29,7 @@ def install(tmp_path, monkeypatch):
     """Return a function that records an installation from Git, as uv and pip do."""
     metadata = tmp_path / "site/nyl-1.dist-info"
     metadata.mkdir(parents=True)
+    (metadata / "METADATA").write_text("Name: nyl\nVersion: 1\n")
     monkeypatch.syspath_prepend(metadata.parent)
 
     def record(commit, revision=None):
