@@ -18,6 +18,7 @@ from nyl.core.structs import replace
 from nyl.core.system import surroundings
 from nyl.github.context import GITHUB_COM, ActionsContext
 from nyl.report.markdown.run_details import MarkdownContext
+lazy from nyl.engine.rules.promotions.stages import environment_pipelines
 
 ROLLBACK_RANGE = "NYL_ACTION_ROLLBACK_RANGE"
 """Set by the operation `rollback` to `GOOD..BAD`: the commit that it restores, and the one that it undoes."""
@@ -113,8 +114,6 @@ def _pipelines(environ: Mapping[str, str], reconcile_inputs: Collection[str]) ->
     """Map each environment to its key in `github.pipelines`, such as a team, if `nyl-reconcile` can choose one."""
     if "pipelines" not in reconcile_inputs:
         return {}
-    from nyl.engine.rules.promotions.stages import environment_pipelines
-
     try:
         return environment_pipelines(open_workspace(replace(surroundings(), environ=environ)).worktree)
     except NylError:

@@ -10,6 +10,7 @@ from nyl.core.system import Surroundings
 from nyl.core.text import is_name
 from nyl.github.client import Access, GitHub, required_token
 from nyl.github.context import ActionsContext
+lazy from nyl.engine.prepare.states.states import States
 
 
 def check_workflow(process: Surroundings) -> None:
@@ -28,8 +29,6 @@ def check_no_preview(environments: Sequence[str], process: Surroundings) -> None
     """
     if not environments:
         return
-    from nyl.engine.prepare.states.states import States
-
     try:
         workspace = open_workspace(process)
         undeclared = [name for name in environments if name not in workspace.worktree.declared]

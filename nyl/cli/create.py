@@ -1,15 +1,15 @@
 """The `nyl create` commands."""
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 import click
 
 from nyl.cli.lazy import Entry, LazyGroup, examples
 from nyl.cli.shared.options import label_option, merged_labels, output_option, single_option
-
-if TYPE_CHECKING:
-    from nyl.core.exits import Exit
+lazy from nyl.cli.shared.edits import run_edit
+lazy from nyl.core.exits import Exit
+lazy from nyl.engine.commands.project.edit import create
+lazy from nyl.project.editing.resources import Editable
 
 command = LazyGroup(
     "create",
@@ -33,10 +33,6 @@ def environment_command(name: str, labels: tuple[Mapping[str, str], ...], output
     as comments to fill in.
     """
     wanted = merged_labels(labels)
-    from nyl.cli.shared.edits import run_edit
-    from nyl.engine.commands.project.edit import create
-    from nyl.project.editing.resources import Editable
-
     return run_edit(
         "create", Editable.ENVIRONMENT, output, lambda workspace: create(workspace, Editable.ENVIRONMENT, name, wanted)
     )
@@ -53,10 +49,6 @@ def unit_command(name: str, kind: str, labels: tuple[Mapping[str, str], ...], ou
     Fails if the project would become invalid.
     """
     wanted = merged_labels(labels)
-    from nyl.cli.shared.edits import run_edit
-    from nyl.engine.commands.project.edit import create
-    from nyl.project.editing.resources import Editable
-
     return run_edit(
         "create", Editable.UNIT, output, lambda workspace: create(workspace, Editable.UNIT, name, wanted, kind)
     )

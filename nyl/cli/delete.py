@@ -1,15 +1,14 @@
 """The `nyl delete` commands."""
 
-from typing import TYPE_CHECKING
-
 import click
 
 from nyl.cli.lazy import Entry, LazyGroup, examples
 from nyl.cli.shared.name_completion import environment_names, unit_names
 from nyl.cli.shared.options import output_option
-
-if TYPE_CHECKING:
-    from nyl.core.exits import Exit
+lazy from nyl.cli.shared.edits import run_edit
+lazy from nyl.core.exits import Exit
+lazy from nyl.engine.commands.project.edit import delete
+lazy from nyl.project.editing.resources import Editable
 
 command = LazyGroup(
     "delete",
@@ -31,10 +30,6 @@ def environment_command(name: str, output: str) -> Exit:
     Its deployed units keep running, so first destroy them with `nyl state delete -e NAME --teardown`. Fails if the
     project would become invalid.
     """
-    from nyl.cli.shared.edits import run_edit
-    from nyl.engine.commands.project.edit import delete
-    from nyl.project.editing.resources import Editable
-
     return run_edit(
         "delete", Editable.ENVIRONMENT, output, lambda workspace: delete(workspace, Editable.ENVIRONMENT, name)
     )
@@ -48,8 +43,4 @@ def unit_command(name: str, output: str) -> Exit:
 
     Fails if the project would become invalid.
     """
-    from nyl.cli.shared.edits import run_edit
-    from nyl.engine.commands.project.edit import delete
-    from nyl.project.editing.resources import Editable
-
     return run_edit("delete", Editable.UNIT, output, lambda workspace: delete(workspace, Editable.UNIT, name))

@@ -7,17 +7,26 @@ module formats the report about units. `nyl.cli.kubernetes.discover` adds the Ap
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, BinaryIO
+from typing import Any, BinaryIO
 
 import click
 
 from nyl.cli.lazy import examples
 from nyl.cli.shared.options import output_option, single_option
-
-if TYPE_CHECKING:
-    from nyl.core.exits import Exit
-    from nyl.engine.model.results import Report
-    from nyl.engine.prepare.repository.workspace import Workspace
+lazy from nyl.cli.kubernetes.discover import discovery_text, with_applications
+lazy from nyl.cli.shared.output import Form, emit
+lazy from nyl.core.exits import Exit
+lazy from nyl.core.manual import MAKEFILES
+lazy from nyl.core.system import surroundings
+lazy from nyl.core.text import NAME_RULE, counted, is_name
+lazy from nyl.engine.commands.project.discover import discover
+lazy from nyl.engine.commands.project.discover_proposal import DiscoverRequest
+lazy from nyl.engine.discovery.environments import DEFAULT
+lazy from nyl.engine.model.results import Report
+lazy from nyl.engine.prepare.repository.workspace import Workspace, worktree_projects
+lazy from nyl.engine.trees.discover import ApplicationsRequest
+lazy from nyl.git.repository import Repository
+lazy from nyl.report.tables import table
 
 
 @click.command("discover", epilog=examples("nyl discover", "nyl discover --write"))
@@ -67,13 +76,6 @@ def command(
     unit can be enabled in another environment. Settings that need manual review are reported as warnings.
     Does not run Terraform or contact a cluster.
     """
-    from nyl.cli.kubernetes.discover import discovery_text, with_applications
-    from nyl.cli.shared.output import Form, emit
-    from nyl.core.text import NAME_RULE, is_name
-    from nyl.engine.commands.project.discover import discover
-    from nyl.engine.commands.project.discover_proposal import DiscoverRequest
-    from nyl.engine.trees.discover import ApplicationsRequest
-
     if target is not None and not is_name(target):
         raise click.BadParameter(NAME_RULE, param_hint="--target")
     if applications and (environment or kind or workspace):
@@ -94,10 +96,6 @@ def _open_project(directory: Path) -> Workspace:
 
     If the repository has no nyl.toml yet, return a project with default settings.
     """
-    from nyl.core.system import surroundings
-    from nyl.engine.prepare.repository.workspace import Workspace, worktree_projects
-    from nyl.git.repository import Repository
-
     process = surroundings()
     repository = Repository.discover(directory, process.environ, process.clock)
     projects = [project.resolve() for project in worktree_projects(repository)]
@@ -113,9 +111,6 @@ def _open_project(directory: Path) -> Workspace:
 
 def _units_text(report: Report) -> str:
     """Summarize the generated units. If no file was written, also show the units' YAML."""
-    from nyl.core.manual import MAKEFILES  # a link to a section of the manual
-    from nyl.core.text import counted
-
     details = report.details
     units = details["units"]
     written = details["written"]
@@ -147,8 +142,6 @@ def _is_disabled_anywhere(unit: Mapping[str, Any]) -> bool:
 
 def _review_steps(units: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     """Yield the lines of a checklist, with which the user compares the units with their existing CI jobs."""
-    from nyl.engine.discovery.environments import DEFAULT
-
     environments = {env["name"] for unit in units for env in unit["environments"]}
     # A module belongs to the environment DEFAULT if no other environment was inferred for it.
     if DEFAULT in environments and len(environments) > 1:
@@ -167,8 +160,6 @@ def _review_steps(units: Sequence[Mapping[str, Any]]) -> Iterator[str]:
 
 def _settings_table(units: Sequence[Mapping[str, Any]]) -> str:
     """Show each unit's settings by environment, and what the environments were inferred from."""
-    from nyl.report.tables import table
-
     rows = []
     environments_by_source = defaultdict(set)
     for unit in units:

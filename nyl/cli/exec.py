@@ -5,7 +5,6 @@ unit `network`.
 """
 
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 import click
 
@@ -21,10 +20,17 @@ from nyl.cli.shared.options import (
     single_option,
     wait_lease_option,
 )
-
-if TYPE_CHECKING:
-    from nyl.core.exits import Exit
-    from nyl.git.config import Identity
+lazy from nyl.cli.shared.inert_output import ToolOutput, inert_output
+lazy from nyl.cli.shared.invocation import run_leased
+lazy from nyl.cli.shared.output import Form
+lazy from nyl.cli.shared.view import View
+lazy from nyl.core.exits import Exit
+lazy from nyl.core.streams import print_utf8, write_err
+lazy from nyl.core.system import surroundings
+lazy from nyl.engine.commands.recovery.exec import ExecRequest, exec_unit_tool
+lazy from nyl.engine.commands.recovery.force_unlock import force_unlock
+lazy from nyl.engine.run.state_operations import StateOperation
+lazy from nyl.git.config import Identity
 
 
 @click.command(
@@ -56,13 +62,7 @@ def command(
     A command that changes the state is a repair: after `nyl resume`, the unit's next execution requires approval with a
     change digest. The tool's output goes to stdout, and nyl's messages go to stderr.
     """
-    from nyl.cli.shared.inert_output import ToolOutput, inert_output
-    from nyl.cli.shared.invocation import run_leased
-    from nyl.cli.shared.view import View
-    from nyl.core.streams import print_utf8, write_err
-    from nyl.core.system import surroundings
-    from nyl.engine.commands.recovery.exec import OPERATION, ExecRequest, exec_unit_tool
-    from nyl.engine.run.state_operations import StateOperation
+    from nyl.engine.commands.recovery.exec import OPERATION
 
     print_utf8()
     output = ToolOutput()
@@ -93,10 +93,7 @@ def force_unlock_command(environment: str, unit: str, output: str, lock_id: str)
     LOCK_ID is in the error of the run that found the state locked. First make sure that the lock's holder has stopped,
     because two applies at the same time can corrupt the state. The command fails while a nyl run executes the unit.
     """
-    from nyl.cli.shared.invocation import run_leased
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
-    from nyl.engine.commands.recovery.force_unlock import OPERATION, force_unlock
+    from nyl.engine.commands.recovery.force_unlock import OPERATION
 
     return run_leased(
         lambda workspace: force_unlock(workspace, environment, unit, lock_id),

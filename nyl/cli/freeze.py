@@ -1,7 +1,6 @@
 """The `nyl freeze` and `nyl unfreeze` commands."""
 
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING
 
 import click
 
@@ -15,19 +14,19 @@ from nyl.cli.shared.options import (
     single_option,
     wait_lease_option,
 )
-
-if TYPE_CHECKING:
-    from nyl.core.clock import Instant
-    from nyl.core.exits import Exit
-    from nyl.git.config import Identity
+lazy from nyl.action.github_run import with_reviewers
+lazy from nyl.cli.shared.invocation import run_state_operation
+lazy from nyl.core.clock import Instant, parse_duration
+lazy from nyl.core.exits import Exit
+lazy from nyl.engine.commands.recovery.freeze import unfreeze
+lazy from nyl.engine.run.state_operations import StateOperation
+lazy from nyl.git.config import Identity
 
 _LONGEST_DURATION = timedelta(days=36_500)
 """A longer one could end after the year 9999, which the state cannot store."""
 
 
 def _end_value(text: str) -> Instant | timedelta:
-    from nyl.core.clock import Instant, parse_duration
-
     try:
         if "-" not in text:
             return min(parse_duration(text), _LONGEST_DURATION)
@@ -69,10 +68,7 @@ def command(
     """
     if not reason.strip():
         raise click.UsageError("A freeze requires --reason TEXT.")
-    from nyl.action.github_run import with_reviewers
-    from nyl.cli.shared.invocation import run_state_operation
     from nyl.engine.commands.recovery.freeze import freeze
-    from nyl.engine.run.state_operations import StateOperation
 
     operation = StateOperation("freeze", environment, author, wait_lease)
     return run_state_operation(
@@ -93,11 +89,6 @@ def unfreeze_command(
 
     A unit's hold remains until `nyl resume --unit`, and a rollback's pause until `nyl reconcile --end-rollback`.
     """
-    from nyl.action.github_run import with_reviewers
-    from nyl.cli.shared.invocation import run_state_operation
-    from nyl.engine.commands.recovery.freeze import unfreeze
-    from nyl.engine.run.state_operations import StateOperation
-
     operation = StateOperation("unfreeze", environment, author, wait_lease)
     return run_state_operation(
         operation, lambda workspace: unfreeze(workspace, with_reviewers(workspace, operation), reason or ""), output

@@ -1,14 +1,15 @@
 """The `nyl github` commands."""
 
-from typing import TYPE_CHECKING
-
 import click
 
 from nyl.cli.lazy import Entry, LazyGroup, examples
 from nyl.cli.shared.options import output_option, single_option
-
-if TYPE_CHECKING:
-    from nyl.core.exits import Exit
+lazy from nyl.action.setup.repository_check import OPERATION, check_repository, check_text
+lazy from nyl.cli.shared.invocation import run_operation
+lazy from nyl.cli.shared.output import Form
+lazy from nyl.cli.shared.view import View
+lazy from nyl.core.exits import Exit
+lazy from nyl.engine.model.results import ReportKind
 
 command = LazyGroup(
     "github",
@@ -28,12 +29,6 @@ def check_command(repository: str | None, server_url: str | None, output: str) -
     Requires GITHUB_TOKEN or GH_TOKEN, and changes nothing. Exits 2 if a setting must be changed, or 1 if one could not
     be read.
     """
-    from nyl.action.setup.repository_check import OPERATION, check_repository, check_text
-    from nyl.cli.shared.invocation import run_operation
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
-    from nyl.engine.model.results import ReportKind
-
     return run_operation(
         lambda workspace: check_repository(workspace, repository, server_url),
         ReportKind.OPERATION,

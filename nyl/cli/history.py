@@ -1,16 +1,16 @@
 """The `nyl history` command."""
 
-from typing import TYPE_CHECKING
-
 import click
 
 from nyl.cli.lazy import examples
 from nyl.cli.shared.name_completion import unit_names
 from nyl.cli.shared.option_values import text_value
 from nyl.cli.shared.options import local_option, optional_environment_option, output_option, single_option
-
-if TYPE_CHECKING:
-    from nyl.core.exits import Exit
+lazy from nyl.cli.shared.query_output import show_described
+lazy from nyl.core.exits import Exit
+lazy from nyl.engine.commands.incidents.history import past_transitions
+lazy from nyl.engine.prepare.states.facts import read_facts
+lazy from nyl.report.histories import history_text
 
 
 @click.command("history", epilog=examples("nyl history -e dev --unit database --limit 5"))
@@ -33,11 +33,6 @@ def command(environment: str, unit: str | None, limit: int | None, output: str) 
     SOURCE is the commit to roll back to. Piped and JSON output also list the commit of nyl's state, for
     `nyl state show --revision`.
     """
-    from nyl.cli.shared.query_output import show_described
-    from nyl.engine.commands.incidents.history import past_transitions
-    from nyl.engine.prepare.states.facts import read_facts
-    from nyl.report.histories import history_text
-
     return show_described(
         "history",
         output,

@@ -1,7 +1,6 @@
 """The `nyl hold` and `nyl resume` commands."""
 
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 import click
 
@@ -17,10 +16,12 @@ from nyl.cli.shared.options import (
     single_option,
     wait_lease_option,
 )
-
-if TYPE_CHECKING:
-    from nyl.core.exits import Exit
-    from nyl.git.config import Identity
+lazy from nyl.action.github_run import with_reviewers
+lazy from nyl.cli.shared.invocation import run_state_operation
+lazy from nyl.core.exits import Exit
+lazy from nyl.engine.commands.recovery.hold import hold, resume
+lazy from nyl.engine.run.state_operations import StateOperation
+lazy from nyl.git.config import Identity
 
 
 @click.command("hold", epilog=examples("nyl hold -e dev --unit database --reason 'Restoring a backup'"))
@@ -45,11 +46,6 @@ def command(
 
     To stop a whole environment, use `nyl freeze`.
     """
-    from nyl.action.github_run import with_reviewers
-    from nyl.cli.shared.invocation import run_state_operation
-    from nyl.engine.commands.recovery.hold import hold
-    from nyl.engine.run.state_operations import StateOperation
-
     operation = StateOperation("hold", environment, author, wait_lease)
     return run_state_operation(
         operation, lambda workspace: hold(workspace, with_reviewers(workspace, operation), units, reason), output
@@ -92,11 +88,6 @@ def resume_command(
             "Missing option '--unit'. To end a freeze, run `nyl unfreeze`. To end a rollback's pause, merge a fix and "
             "run `nyl reconcile --end-rollback`."
         )
-    from nyl.action.github_run import with_reviewers
-    from nyl.cli.shared.invocation import run_state_operation
-    from nyl.engine.commands.recovery.hold import resume
-    from nyl.engine.run.state_operations import StateOperation
-
     operation = StateOperation("resume", environment, author, wait_lease)
     return run_state_operation(
         operation, lambda workspace: resume(workspace, with_reviewers(workspace, operation), units, reason), output

@@ -7,7 +7,7 @@ The hidden `validate` is a pre-commit hook that checks the working tree instead.
 
 import os
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -16,11 +16,14 @@ from nyl.cli.shared.options import output_option
 from nyl.core.exits import Exit
 from nyl.core.system import surroundings
 from nyl.git.repository import Repository
-
-if TYPE_CHECKING:
-    from nyl.engine.model.results import Report
-    from nyl.git.client_hooks.installation import HookStatus
-    from nyl.git.refs import PushedRef
+lazy from nyl.cli.pre_push import check
+lazy from nyl.cli.shared.output import Form, emit
+lazy from nyl.core.streams import write_err
+lazy from nyl.engine.commands.hook.pre_push import Push, check_push_from
+lazy from nyl.engine.model.results import Report, ReportKind
+lazy from nyl.git.client_hooks.installation import HookState, HookStatus, install, receives_pushed_refs, uninstall
+lazy from nyl.git.refs import PushedRef, parse_push
+lazy from nyl.report.terminal import wrapped
 
 command = LazyGroup(
     "hooks",
@@ -47,8 +50,6 @@ def install_command(force: bool, output: str) -> Exit:
 
     An existing hook is kept and runs before nyl's check.
     """
-    from nyl.git.client_hooks.installation import install
-
     return _report_hooks("install", output, lambda repository: _state_of(install(repository, shared=force)))
 
 
@@ -56,7 +57,7 @@ def install_command(force: bool, output: str) -> Exit:
 @output_option
 def uninstall_command(output: str) -> Exit:
     """Remove the pre-push hook and restore the previous one."""
-    from nyl.git.client_hooks.installation import status, uninstall
+    from nyl.git.client_hooks.installation import status
 
     return _report_hooks(
         "uninstall",
@@ -82,9 +83,6 @@ def status_command(output: str) -> Exit:
 @click.argument("url", default="")
 def pre_push_command(remote: str, url: str) -> Exit:
     """Validate a push to REMOTE at URL, reading its refs from stdin. Exits 0 to allow the push."""
-    from nyl.cli.pre_push import check
-    from nyl.git.refs import parse_push
-
     pushed_refs = parse_push(_standard_input())
     return check(remote, url, pushed_refs or _refs_for_empty_input())
 
@@ -92,9 +90,6 @@ def pre_push_command(remote: str, url: str) -> Exit:
 @click.command("pre-commit-push", hidden=True)
 def pre_commit_push_command() -> Exit:
     """Validate the ref in the PRE_COMMIT_* environment variables, or else HEAD."""
-    from nyl.cli.pre_push import check
-    from nyl.git.refs import PushedRef
-
     environ = surroundings().environ
     remote_ref = environ.get("PRE_COMMIT_REMOTE_BRANCH") or "HEAD"
     new_revision = environ.get("PRE_COMMIT_TO_REF") or environ.get("PRE_COMMIT_LOCAL_BRANCH") or "HEAD"
@@ -106,9 +101,6 @@ def pre_commit_push_command() -> Exit:
 
 def _report_hooks(verb: str, output: str, act: Callable[[Repository], Mapping[str, Any]]) -> Exit:
     """Run a hook operation in the current repository and print its result."""
-    from nyl.cli.shared.output import Form, emit
-    from nyl.engine.model.results import Report, ReportKind
-
     process = surroundings()
     repository = Repository.discover(process.cwd, process.environ, process.clock)
     report = Report(ReportKind.OPERATION, operation=f"hooks-{verb}", details=act(repository))
@@ -118,9 +110,6 @@ def _report_hooks(verb: str, output: str, act: Callable[[Repository], Mapping[st
 
 
 def _installed_text(report: Report) -> str:
-    from nyl.git.client_hooks.installation import HookState
-    from nyl.report.terminal import wrapped
-
     details = report.details
     hook = details["hook"]
     if details["state"] == HookState.INSTALLED:
@@ -155,11 +144,6 @@ def _refs_for_empty_input() -> tuple[PushedRef, ...]:
     nyl's own hook script always forwards Git's list of refs, so with that script there is nothing to push. Otherwise, a
     hook manager or an earlier command may have consumed the list, and HEAD is checked instead.
     """
-    from nyl.core.streams import write_err
-    from nyl.engine.commands.hook.pre_push import Push, check_push_from
-    from nyl.git.client_hooks.installation import receives_pushed_refs
-    from nyl.git.refs import PushedRef
-
     process = surroundings()
     # `check_push_from` looks for the repository in the current directory, and then in GIT_DIR. With a push that has no
     # refs, it only does this search and validates nothing.

@@ -6,13 +6,20 @@ GitHub `workflows` and the pre-push `hook`. The last three are None if their ste
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy import shlex
 
-if TYPE_CHECKING:
-    from nyl.project.scaffold.editors import EditorFiles
-    from nyl.project.scaffold.github_workflows import PlacedWorkflows
-    from nyl.project.scaffold.initialize import Initialized
-
+lazy from nyl.action.setup.workflows import tool_notes
+lazy from nyl.cli.shared.editors import setting_lines
+lazy from nyl.core.manual import PROTECT_PRODUCTION
+lazy from nyl.core.text import enumerated
+lazy from nyl.project.scaffold.action_reference import is_action_reference
+lazy from nyl.project.scaffold.editors import EditorFiles
+lazy from nyl.project.scaffold.github_workflows import PlacedWorkflows
+lazy from nyl.project.scaffold.initialize import Initialized
+lazy from nyl.project.scaffold.installed_tools import SETUP_ACTION
+lazy from nyl.project.scaffold.workflow_templates import RECONCILE_WORKFLOW
+lazy from nyl.report.listings import plain_data
+lazy from nyl.report.terminal import one_line, wrapped
 
 _WHEEL_NOTE = (
     "Jobs install nyl from this wheel, because it was not installed from a repository on github.com.",
@@ -31,8 +38,6 @@ _STAGES_NOTE = "Added `stages` under [github] in nyl.toml, so that production is
 
 def init_details(initialized: Initialized, workflows: PlacedWorkflows | None, hook: Path | None) -> dict[str, object]:
     """Return the details of the JSON report."""
-    from nyl.report.listings import plain_data
-
     return {
         "folder": str(initialized.folder),
         "written": plain_data(initialized.written),
@@ -50,9 +55,6 @@ def init_text(
     hook: Path | None,
 ) -> str:
     """List the written files and the next steps. `folder` is the directory as the user typed it."""
-    from nyl.cli.shared.editors import setting_lines
-    from nyl.report.terminal import one_line, wrapped
-
     lines = _listed(f"Wrote a project to {initialized.folder}:", initialized.written)
     if initialized.repository_created:
         lines.append("Initialized a Git repository.")
@@ -87,8 +89,6 @@ def _github_details(workflows: PlacedWorkflows) -> dict[str, object]:
 
 
 def _workflow_lines(workflows: PlacedWorkflows) -> Iterator[str]:
-    from nyl.action.setup.workflows import tool_notes
-
     skipped = workflows.left
     yield from _listed("Wrote workflows for GitHub Actions:", workflows.written)
     yield from _listed("Skipped existing workflows:", skipped)
@@ -124,9 +124,6 @@ def _triggers(workflows: PlacedWorkflows) -> str:
 
 
 def _manual_release_note(production: tuple[str, ...]) -> str:
-    from nyl.core.manual import PROTECT_PRODUCTION
-    from nyl.core.text import enumerated
-
     return (
         f"To release {enumerated(production)} manually, require a reviewer under Settings > Environments before you "
         f"merge (a private repository needs GitHub Enterprise), or use a promotion. See {PROTECT_PRODUCTION}."
@@ -134,8 +131,6 @@ def _manual_release_note(production: tuple[str, ...]) -> str:
 
 
 def _unawaited_workflows_note(files: tuple[str, ...]) -> str:
-    from nyl.core.text import enumerated
-
     example = files[0] if len(files) == 1 else "FILE"
     return (
         f"Deployments do not wait for {enumerated(files)}. To wait for a workflow that tests but does not deploy, "
@@ -144,8 +139,6 @@ def _unawaited_workflows_note(files: tuple[str, ...]) -> str:
 
 
 def _action_lines(action: str) -> list[str]:
-    from nyl.project.scaffold.action_reference import is_action_reference
-
     used = f"The new workflows use the action {action}."
     return [used, _SHARING_NOTE] if is_action_reference(action) else [used]
 
@@ -156,9 +149,6 @@ def _listed(heading: str, names: tuple[str, ...]) -> list[str]:
 
 def _next_steps(folder: Path, initialized: Initialized, workflows: PlacedWorkflows | None) -> Iterator[str]:
     """Yield the commands that the user should run next, with manual steps as shell comments."""
-    from nyl.project.scaffold.installed_tools import SETUP_ACTION
-    from nyl.project.scaffold.workflow_templates import RECONCILE_WORKFLOW
-
     wrote_project = bool(initialized.written)
     wrote_github_files = bool(workflows and (workflows.written or workflows.action_files))
     new_workflows = workflows.written if workflows else ()
@@ -219,6 +209,4 @@ def _first_run(initialized: Initialized, workflows: PlacedWorkflows | None) -> l
 
 
 def _quoted(folder: Path) -> str:
-    import shlex
-
     return shlex.quote(str(folder))

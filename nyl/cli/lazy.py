@@ -4,13 +4,14 @@ import os
 from collections.abc import Collection, Mapping
 from importlib import import_module
 from itertools import groupby
-from typing import TYPE_CHECKING
 
 import click
 from msgspec import Struct
+lazy from click.shell_completion import CompletionItem
 
-if TYPE_CHECKING:
-    from click.shell_completion import CompletionItem
+lazy from nyl.core.streams import write_err
+lazy from nyl.core.tracing import disable_trace, enable_trace, hide_credentials, is_tracing
+lazy from nyl.report.terminal import one_line
 
 
 class Entry(Struct, frozen=True):
@@ -39,8 +40,6 @@ def examples(*commands: str) -> str:
 
 def is_verbose() -> bool:
     """Return whether the current command was given --verbose, or runs in a job with debug logging."""
-    from nyl.core.tracing import is_tracing
-
     return is_tracing()
 
 
@@ -50,10 +49,6 @@ def _enable_trace(ctx: click.Context, _option: click.Parameter, verbose: bool) -
     is_requested = verbose or environ.get("RUNNER_DEBUG") == "1"
     if not is_requested or ctx.resilient_parsing:
         return
-    from nyl.core.streams import write_err
-    from nyl.core.tracing import disable_trace, enable_trace, hide_credentials
-    from nyl.report.terminal import one_line
-
     # A step of the Action runs nested commands, and its trace continues after them.
     if is_verbose():
         return
@@ -119,8 +114,6 @@ class LazyGroup(click.Group):
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Complete a command or option name."""
-        from click.shell_completion import CompletionItem
-
         names = [name for name in self._listed if name.startswith(incomplete)]
         commands = [CompletionItem(name, help=self._listed[name].summary) for name in names]
         return commands + click.Command.shell_complete(self, ctx, incomplete)

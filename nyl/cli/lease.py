@@ -1,7 +1,5 @@
 """The `nyl lease` commands."""
 
-from typing import TYPE_CHECKING
-
 import click
 
 from nyl.cli.lazy import Entry, LazyGroup, examples
@@ -14,10 +12,14 @@ from nyl.cli.shared.options import (
     output_option,
     single_option,
 )
-
-if TYPE_CHECKING:
-    from nyl.core.exits import Exit
-    from nyl.git.config import Identity
+lazy from nyl.cli.shared.invocation import run_operation
+lazy from nyl.cli.shared.output import Form
+lazy from nyl.cli.shared.view import View
+lazy from nyl.core.exits import Exit
+lazy from nyl.engine.commands.recovery.lease import break_lease, show_lease
+lazy from nyl.engine.model.results import ReportKind
+lazy from nyl.git.config import Identity
+lazy from nyl.report.histories import lease_text
 
 command = LazyGroup(
     "lease",
@@ -39,13 +41,6 @@ def show_command(environment: str, output: str) -> Exit:
 
     This command is read-only and works even if the state is unreadable.
     """
-    from nyl.cli.shared.invocation import run_operation
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
-    from nyl.engine.commands.recovery.lease import show_lease
-    from nyl.engine.model.results import ReportKind
-    from nyl.report.histories import lease_text
-
     return run_operation(
         lambda workspace: show_lease(workspace, environment),
         ReportKind.OPERATION,
@@ -68,12 +63,6 @@ def break_command(environment: str, reason: str, author: Identity | None, output
     the run is still alive, it can no longer write state. For an environment that is no longer declared, the default
     state refs are used.
     """
-    from nyl.cli.shared.invocation import run_operation
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
-    from nyl.engine.commands.recovery.lease import break_lease
-    from nyl.engine.model.results import ReportKind
-
     return run_operation(
         lambda workspace: break_lease(workspace, environment, reason, author, run),
         ReportKind.OPERATION,

@@ -3,11 +3,21 @@
 import os
 import sys
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+lazy import gc
+lazy from contextlib import suppress
 
-if TYPE_CHECKING:
-    from nyl.cli.shared.step_context import StepContext
-    from nyl.report.report_files import Target
+lazy import click
+
+lazy from nyl.cli.completion import register_shells
+lazy from nyl.cli.shared.diagnosis import diagnose
+lazy from nyl.cli.shared.option_values import target_value
+lazy from nyl.cli.shared.output import Form, emit
+lazy from nyl.cli.shared.raw_arguments import named_reports, operation_name, report_kind, wants_json
+lazy from nyl.cli.shared.step_context import StepContext
+lazy from nyl.cli.signals import ignore_signals, restoring_signals
+lazy from nyl.core.streams import prepare_streams, write_err, write_out
+lazy from nyl.engine.model.results import Report
+lazy from nyl.report.report_files import Target
 
 _OBJECTS_BETWEEN_COLLECTIONS = 200_000
 
@@ -32,9 +42,6 @@ def run_command_line(arguments: Sequence[str], step: StepContext | None = None) 
 
 def run_and_continue(arguments: Sequence[str]) -> int:
     """Run a command line like `main`, in a process that does further work afterwards."""
-    import gc
-
-    from nyl.cli.signals import restoring_signals
 
     with restoring_signals():
         code = _run(list(arguments))
@@ -65,11 +72,8 @@ def _run(words: list[str], step: StepContext | None = None) -> int:
 def _command(words: list[str], step: StepContext | None) -> int:
     _prepare_process()  # before the imports, which would otherwise trigger several garbage collections
     from nyl.cli.root import root
-    from nyl.cli.signals import ignore_signals
 
     if "_NYL_COMPLETE" in os.environ:  # noqa: TID251 -- click reads it there too
-        from nyl.cli.completion import register_shells
-
         register_shells()
     result = root.main(args=words, prog_name="nyl", standalone_mode=False, obj=step)
     ignore_signals()
@@ -78,9 +82,6 @@ def _command(words: list[str], step: StepContext | None) -> int:
 
 
 def _prepare_process() -> None:
-    import gc
-
-    from nyl.core.streams import prepare_streams
 
     # Thousands of documents stay alive until exit. Scanning them repeatedly for cycles costs more than
     # processing them.
@@ -89,15 +90,10 @@ def _prepare_process() -> None:
 
 
 def _flush_stdout() -> None:
-    from nyl.core.streams import write_out
-
     write_out("")  # every write flushes, and raises NYL-REPORT-UNWRITABLE if that fails
 
 
 def _prepare_exit() -> None:
-    import gc
-
-    from nyl.core.streams import write_err
 
     # Skip the interpreter's final garbage collection; the OS is about to reclaim the memory.
     gc.freeze()
@@ -107,26 +103,13 @@ def _prepare_exit() -> None:
 
 
 def _fail(error: BaseException, words: list[str]) -> int:
-    from nyl.cli.signals import ignore_signals
-
     ignore_signals()
-    from nyl.cli.shared.diagnosis import diagnose
-    from nyl.cli.shared.output import Form, emit
-    from nyl.cli.shared.raw_arguments import operation_name, report_kind, wants_json
-    from nyl.engine.model.results import Report
-
     report = Report(report_kind(words), diagnostics=diagnose(error, words), operation=operation_name(words))
     return int(emit(report, Form.JSON if wants_json(words) else Form.TEXT, _report_files(words)))
 
 
 def _report_files(words: list[str]) -> list[Target]:
     """Return the valid `--report` files, even if the rest of the command line is invalid. Only `status` has HTML."""
-    from contextlib import suppress
-
-    import click
-
-    from nyl.cli.shared.option_values import target_value
-    from nyl.cli.shared.raw_arguments import named_reports, operation_name
 
     targets = []
     for text in named_reports(words):

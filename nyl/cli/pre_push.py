@@ -3,7 +3,6 @@
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -16,9 +15,13 @@ from nyl.engine.commands.hook.pre_push import CheckedProject, Push, check_push_f
 from nyl.engine.prepare.repository.state_refs import ALLOW_STATE_PUSH_VARIABLE
 from nyl.git.refs import PushedRef
 from nyl.report.pushes import for_terminal, leaving_line, plan_chunks, push_line
-
-if TYPE_CHECKING:
-    from nyl.engine.model.results import Report
+lazy from nyl.cli.shared.output import Form, emit
+lazy from nyl.engine.commands.hook.push_plans import plan_push
+lazy from nyl.engine.model.requests import Selection, ValidateRequest
+lazy from nyl.engine.model.results import Report, ReportKind
+lazy from nyl.engine.prepare.repository.workspace import Workspace, worktree_projects
+lazy from nyl.git.repository import Repository
+lazy from nyl.report.terminal import diagnostics_text
 
 
 def check(remote: str, url: str, refs: Sequence[PushedRef]) -> Exit:
@@ -27,8 +30,6 @@ def check(remote: str, url: str, refs: Sequence[PushedRef]) -> Exit:
     push = Push(remote, url, refs, allows_state=process.environ.get(ALLOW_STATE_PUSH_VARIABLE) == "1")
     repository, report = check_push_from(process.cwd, process.environ, process.clock, push)
     if report.problems:
-        from nyl.report.terminal import diagnostics_text
-
         write_err(diagnostics_text(report.problems, qualified=True) + "\n")
     write_err(push_line(report))
     exit_code = worst(problem.code.exit for problem in report.problems if problem.severity is Severity.ERROR)
@@ -41,10 +42,6 @@ def check(remote: str, url: str, refs: Sequence[PushedRef]) -> Exit:
 @click.command("validate", hidden=True)
 def command() -> Exit:
     """Validate every project in the working tree."""
-    from nyl.cli.shared.output import Form, emit
-    from nyl.engine.prepare.repository.workspace import worktree_projects
-    from nyl.git.repository import Repository
-
     process = surroundings()
     repository = Repository.discover(process.cwd, process.environ, process.clock)
     return worst([emit(_validate(process, project), Form.TEXT) for project in worktree_projects(repository)])
@@ -52,10 +49,6 @@ def command() -> Exit:
 
 def _show_plan(around: Surroundings, root: Path, checked: CheckedProject, remote: str) -> Exit:
     """Print a pushed project's plans to stderr. Fail only for leaving units with `hooks.block_on_leaving`."""
-    # Most pushes need no plan, and its modules take longer to load than the rest of the hook.
-    from nyl.engine.commands.hook.push_plans import plan_push
-    from nyl.engine.prepare.repository.workspace import Workspace
-    from nyl.report.terminal import diagnostics_text
 
     def open_workspace() -> Workspace:
         return Workspace.open(root / checked.folder, around.environ, around.clock, lambda event: None)
@@ -76,9 +69,6 @@ def _show_plan(around: Surroundings, root: Path, checked: CheckedProject, remote
 
 def _validate(process: Surroundings, folder: Path) -> Report:
     from nyl.engine.commands.project.validate import validate
-    from nyl.engine.model.requests import Selection, ValidateRequest
-    from nyl.engine.model.results import Report, ReportKind
-    from nyl.engine.prepare.repository.workspace import Workspace
 
     try:
         workspace = Workspace.open(folder, process.environ, process.clock, lambda event: None)

@@ -3,7 +3,7 @@
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -19,12 +19,14 @@ from nyl.cli.shared.options import (
 )
 from nyl.cli.shared.run_options import approval_options, online_view_options
 from nyl.cli.shared.sectioned_command import SectionedCommand
-
-if TYPE_CHECKING:
-    from nyl.cli.shared.view import View
-    from nyl.core.exits import Exit
-    from nyl.engine.model.requests import ApprovalChoice
-    from nyl.git.config import Identity
+lazy from nyl.cli.shared.invocation import run_unit_operation
+lazy from nyl.cli.shared.view import View
+lazy from nyl.core.exits import Exit
+lazy from nyl.engine.model.requests import ApprovalChoice, ReconcileRequest, Selection, TeardownRequest
+lazy from nyl.engine.model.results import ReportKind
+lazy from nyl.engine.previews.deployment import deploy_preview
+lazy from nyl.engine.previews.removal import prune_previews, remove_preview
+lazy from nyl.git.config import Identity
 
 command = LazyGroup(
     "preview",
@@ -67,11 +69,6 @@ def up_command(
 
     Exits 0 if all units are current, 2 if work remains, 3 if a unit failed, or 4 if a unit's outcome is unknown.
     """
-    from nyl.cli.shared.invocation import run_unit_operation
-    from nyl.engine.model.requests import ReconcileRequest, Selection
-    from nyl.engine.model.results import ReportKind
-    from nyl.engine.previews.deployment import deploy_preview
-
     request = ReconcileRequest(
         Selection((name,)),
         concurrency=concurrency,
@@ -102,11 +99,6 @@ def down_command(name: str, view: View, **options: Any) -> Exit:
     Exits 0 if the preview was removed or does not exist, 2 if it is in use or a skipped teardown may leave its
     resources behind, 3 if a teardown failed, or 4 if an outcome is unknown.
     """
-    from nyl.cli.shared.invocation import run_unit_operation
-    from nyl.engine.model.requests import TeardownRequest
-    from nyl.engine.model.results import ReportKind
-    from nyl.engine.previews.removal import remove_preview
-
     request = TeardownRequest(name, everything=True, reason="preview removed", **options)
     return run_unit_operation(
         lambda workspace, request, _lookup: remove_preview(workspace, request), request, ReportKind.TEARDOWN, view
@@ -123,11 +115,6 @@ def prune_command(view: View, **options: Any) -> Exit:
 
     Continues after a failure, and exits with the most severe code of `nyl preview down`.
     """
-    from nyl.cli.shared.invocation import run_unit_operation
-    from nyl.engine.model.requests import TeardownRequest
-    from nyl.engine.model.results import ReportKind
-    from nyl.engine.previews.removal import prune_previews
-
     # The name is empty because `prune_previews` replaces it with that of each expired preview.
     request = TeardownRequest("", everything=True, reason="preview expired", **options)
     return run_unit_operation(

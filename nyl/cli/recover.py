@@ -3,7 +3,6 @@
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -19,10 +18,20 @@ from nyl.cli.shared.options import (
     wait_lease_option,
 )
 from nyl.cli.shared.sectioned_command import SectionedCommand
-
-if TYPE_CHECKING:
-    from nyl.core.exits import Exit
-    from nyl.git.config import Identity
+lazy from nyl.cli.shared.invocation import run_leased
+lazy from nyl.cli.shared.output import Form
+lazy from nyl.cli.shared.view import View
+lazy from nyl.core.exits import Exit
+lazy from nyl.engine.commands.recovery.recover import (
+    RecoverRequest,
+    UnitDecision,
+    abandon_teardowns,
+    discard_attempts,
+    recover_environment,
+    recover_unit,
+    retry_units,
+)
+lazy from nyl.git.config import Identity
 
 
 @click.command(
@@ -86,19 +95,6 @@ def command(
     _check_unit_options(units, retry=retry, accept=accept, reason=reason, abandon=abandon_teardown, unchanged=unchanged)
     if units and from_file is not None:
         raise click.UsageError("--from-file imports a whole run, so it cannot be combined with --unit.")
-    from nyl.cli.shared.invocation import run_leased
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
-    from nyl.engine.commands.recovery.recover import (
-        RecoverRequest,
-        UnitDecision,
-        abandon_teardowns,
-        discard_attempts,
-        recover_environment,
-        recover_unit,
-        retry_units,
-    )
-
     request = RecoverRequest(environment, reason or "", author, wait_lease, from_file)
     if accept is not None:
         recover = partial(recover_unit, request=request, decision=UnitDecision(units[0], accept))

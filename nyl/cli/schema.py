@@ -3,6 +3,12 @@
 import click
 
 from nyl.cli.lazy import examples
+lazy from nyl.core.streams import kept_stdout, write_out
+lazy from nyl.engine.model.results import ReportKind
+lazy from nyl.project.parsing.kind_schemas import schema_of
+lazy from nyl.report.documents import json_text
+lazy from nyl.report.schema_files import report_schema
+lazy from nyl.units.registry import DriverRegistry
 
 
 @click.command("schema", epilog=examples("nyl schema Environment"))
@@ -12,13 +18,6 @@ def command(kind: str | None) -> int:
 
     Without KIND, prints a combined schema for all resources.
     """
-    from nyl.core.streams import kept_stdout, write_out
-    from nyl.engine.model.results import ReportKind
-    from nyl.project.parsing.kind_schemas import schema_of
-    from nyl.report.documents import json_text
-    from nyl.report.schema_files import report_schema
-    from nyl.units.registry import DriverRegistry
-
     report = next((candidate for candidate in ReportKind if candidate.value == kind), None)
     with kept_stdout():
         schema = report_schema(report) if report else schema_of(kind, DriverRegistry())

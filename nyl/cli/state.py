@@ -2,7 +2,6 @@
 
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING
 
 import click
 
@@ -25,12 +24,29 @@ from nyl.cli.shared.options import (
     yes_option,
 )
 from nyl.core.text import is_name
-
-if TYPE_CHECKING:
-    from nyl.core.exits import Exit
-    from nyl.engine.model.requests import Selection
-    from nyl.engine.model.results import Report
-    from nyl.git.config import Identity
+lazy from nyl.cli.shared.confirmed_runs import confirm_teardown
+lazy from nyl.cli.shared.invocation import run_leased, run_operation, run_state_operation
+lazy from nyl.cli.shared.output import Form
+lazy from nyl.cli.shared.query_output import print_documents
+lazy from nyl.cli.shared.questions import asks_before_losses
+lazy from nyl.cli.shared.view import View
+lazy from nyl.cli.signals import cancelling_signals
+lazy from nyl.core.exits import Exit
+lazy from nyl.core.process.cancellation import CancellationToken
+lazy from nyl.engine.commands.state.deletion import decommission, delete_state
+lazy from nyl.engine.commands.state.forget_units import forget, forget_claims
+lazy from nyl.engine.commands.state.init import initialize_state, initialize_states, reinitialize_state
+lazy from nyl.engine.commands.state.local_state import publish_state, reset_state
+lazy from nyl.engine.commands.state.move_state import move_state, rename_environment
+lazy from nyl.engine.commands.state.move_units import move_units
+lazy from nyl.engine.commands.state.state import check_state, stored_documents
+lazy from nyl.engine.model.requests import Selection, TeardownRequest
+lazy from nyl.engine.model.results import Report, ReportKind
+lazy from nyl.engine.run.state_operations import StateOperation
+lazy from nyl.git.config import Identity
+lazy from nyl.report.operations import initialization_text
+lazy from nyl.report.tables import table
+lazy from nyl.report.terminal import terminal_width
 
 command = LazyGroup(
     "state",
@@ -68,12 +84,6 @@ def init_command(
     Creates the first commit of both state refs, and prints their repository. Run this before the first reconcile. With
     several -e, or with -l, -g or --all, environments that are already initialized are skipped.
     """
-    from nyl.cli.shared.invocation import run_operation
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
-    from nyl.engine.commands.state.init import initialize_state, initialize_states, reinitialize_state
-    from nyl.engine.model.results import ReportKind
-
     if everything and not selected.is_empty:
         raise click.UsageError("--all cannot be combined with -e, -l or -g.")
     if everything or selected.labels or selected.groups or len(selected.names) > 1:
@@ -96,11 +106,6 @@ def init_command(
 
 
 def _initialized_text(report: Report) -> str:
-    from nyl.core.exits import Exit
-    from nyl.report.operations import initialization_text
-    from nyl.report.tables import table
-    from nyl.report.terminal import terminal_width
-
     if report.environments and report.exit is Exit.OK and terminal_width() is not None:
         return initialization_text(report)
     rows = [
@@ -135,10 +140,6 @@ def forget_command(
     claims: bool = False,
 ) -> Exit:
     """Remove retained tombstones and pending teardowns from state, and keep their resources."""
-    from nyl.cli.shared.invocation import run_state_operation
-    from nyl.engine.commands.state.forget_units import forget, forget_claims
-    from nyl.engine.run.state_operations import StateOperation
-
     operation = StateOperation("state-forget", environment, author, wait_lease)
     drop = forget_claims if claims else forget
     return run_state_operation(operation, lambda workspace: drop(workspace, operation, units), output)
@@ -181,11 +182,6 @@ def move_command(
     Edit the source first: change spec.state for --from, rename the Environment for --from-environment, or commit the
     units' new labels for --unit. After a whole state has moved, runs from older revisions stop with an error.
     """
-    from nyl.cli.shared.invocation import run_state_operation
-    from nyl.engine.commands.state.move_state import move_state, rename_environment
-    from nyl.engine.commands.state.move_units import move_units
-    from nyl.engine.run.state_operations import StateOperation
-
     operation = StateOperation("state-move", environment, author, wait_lease)
     if units and (origin is None or url is not None):
         raise click.UsageError("--unit requires --from-environment and cannot be combined with --from.")
@@ -223,26 +219,13 @@ def delete_command(
 
     All units must be torn down or forgotten first.
     """
-    from nyl.cli.shared.invocation import run_operation
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.questions import asks_before_losses
-    from nyl.cli.shared.view import View
-    from nyl.cli.signals import cancelling_signals
-    from nyl.core.exits import Exit
-    from nyl.core.process.cancellation import CancellationToken
-    from nyl.engine.commands.state.deletion import decommission, delete_state
-    from nyl.engine.model.requests import TeardownRequest
-    from nyl.engine.model.results import ReportKind
-    from nyl.engine.run.state_operations import StateOperation
-
     operation = StateOperation("state-delete", environment, author, wait_lease)
     cancellation = CancellationToken()
     view = View(Form(output), environment=environment)
     if teardown and not yes and asks_before_losses(view):
-        from nyl.cli.shared.confirmed_runs import confirm_teardown
-
-        if (refusal := confirm_teardown(TeardownRequest(environment, everything=True), view)) is not Exit.OK:
-            return refusal
+        answer = confirm_teardown(TeardownRequest(environment, everything=True), view)
+        if answer is not Exit.OK:
+            return answer
     with cancelling_signals(cancellation.cancel):
         return run_operation(
             lambda workspace: decommission(workspace, operation) if teardown else delete_state(workspace, operation),
@@ -260,9 +243,6 @@ def delete_command(
 @stored_output_option
 def show_command(environment: str, revision: str | None, output: str) -> Exit:
     """Print an environment's stored state documents, keyed by path."""
-    from nyl.cli.shared.query_output import print_documents
-    from nyl.engine.commands.state.state import stored_documents
-
     return print_documents("state-show", output, lambda workspace: stored_documents(workspace, environment, revision))
 
 
@@ -275,12 +255,6 @@ def check_command(environment: str, output: str) -> Exit:
 
     Lists all problems and exits 1 if there are any. Does not modify the state.
     """
-    from nyl.cli.shared.invocation import run_operation
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
-    from nyl.engine.commands.state.state import check_state
-    from nyl.engine.model.results import ReportKind
-
     return run_operation(
         lambda workspace: check_state(workspace, environment),
         ReportKind.OPERATION,
@@ -300,11 +274,6 @@ def publish_command(environment: str, wait_lease: timedelta | None, author: Iden
     If the remote state has changed since, the next run imports the local results. It also imports those of interrupted
     local runs.
     """
-    from nyl.cli.shared.invocation import run_leased
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
-    from nyl.engine.commands.state.local_state import publish_state
-
     return run_leased(
         lambda workspace: publish_state(workspace, environment, author, wait_lease),
         View(Form(output), environment=environment),
@@ -331,12 +300,6 @@ def reset_command(environments: tuple[str, ...], reason: str, author: Identity |
 
     Prints the affected units and a local ref that keeps the discarded commits.
     """
-    from nyl.cli.shared.invocation import run_operation
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
-    from nyl.engine.commands.state.local_state import reset_state
-    from nyl.engine.model.results import ReportKind
-
     names = tuple(dict.fromkeys(environments))
     return run_operation(
         lambda workspace: reset_state(workspace, names, reason, author),

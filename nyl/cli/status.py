@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 import click
 
@@ -17,11 +16,16 @@ from nyl.cli.shared.options import (
     works_locally,
 )
 from nyl.core.structs import replace
-
-if TYPE_CHECKING:
-    from nyl.core.exits import Exit
-    from nyl.engine.model.requests import Selection
-    from nyl.report.report_files import Target
+lazy from nyl.cli.shared.invocation import run_operation
+lazy from nyl.cli.shared.output import Form
+lazy from nyl.cli.shared.view import View
+lazy from nyl.core.exits import Exit
+lazy from nyl.engine.model.requests import Selection, StatusRequest
+lazy from nyl.engine.model.results import ReportKind
+lazy from nyl.report.report_files import Target, TargetForm
+lazy from nyl.report.summaries import status_summary
+lazy from nyl.report.terminal_layout import terminal_chunks, terminal_overview
+lazy from nyl.report.text import overview_text, report_text
 
 
 @click.command("status", epilog=examples("nyl status", "nyl status -e dev", "nyl status --report html:status.html"))
@@ -41,20 +45,10 @@ def command(selected: Selection, revision: str | None, output: str, targets: Seq
         selected = replace(selected, names=(only_environment(),))
     if revision is not None and len(selected.names) != 1:
         raise click.UsageError("--revision takes exactly one environment, named with -e.")
-    from nyl.cli.shared.invocation import run_operation
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
     from nyl.engine.commands.status.status import status
-    from nyl.engine.model.requests import StatusRequest
-    from nyl.engine.model.results import ReportKind
-    from nyl.report.report_files import TargetForm
-    from nyl.report.text import overview_text, report_text
 
     view = View(Form(output), targets, as_text=overview_text if selected.is_empty else report_text)
     if view.is_interactive:
-        from nyl.report.summaries import status_summary
-        from nyl.report.terminal_layout import terminal_chunks, terminal_overview
-
         layout = terminal_overview if selected.is_empty else terminal_chunks
         summary = partial(status_summary, shows_units=not selected.is_empty, local=works_locally())
         view = replace(view, on_terminal=layout, summary=summary)

@@ -1,17 +1,24 @@
 """The `nyl update` commands."""
 
-from typing import TYPE_CHECKING
-
 import click
 
 from nyl.cli.lazy import Entry, LazyGroup, examples
 from nyl.cli.shared.name_completion import target_names
 from nyl.cli.shared.options import output_option, single_option
-
-if TYPE_CHECKING:
-    from nyl.core.exits import Exit
-    from nyl.engine.model.results import Report
-    from nyl.engine.prepare.repository.workspace import Workspace
+lazy from nyl.action.setup.workflows import update_github, update_text
+lazy from nyl.cli.shared.editors import setting_lines
+lazy from nyl.cli.shared.invocation import run_operation
+lazy from nyl.cli.shared.output import Form
+lazy from nyl.cli.shared.view import View
+lazy from nyl.core.exits import Exit
+lazy from nyl.engine.commands.project.edit import update_source_locks
+lazy from nyl.engine.model.results import Report, ReportKind
+lazy from nyl.engine.prepare.repository.workspace import Workspace
+lazy from nyl.engine.trees.cluster import update_cluster
+lazy from nyl.project.scaffold.action_reference import is_action_reference
+lazy from nyl.project.scaffold.editors import write_schemas
+lazy from nyl.project.scaffold.workflow_check import LOCAL_ACTION
+lazy from nyl.report.tables import table
 
 _SCHEMAS = "update-schemas"
 
@@ -44,11 +51,7 @@ def cluster_command(name: str, context: str | None, output: str) -> Exit:
     Sets kubeVersion and apiVersions in spec.kubernetes to the values that Argo CD passes to Helm charts. Formatting and
     comments are preserved. Requires kubectl, and does not change the cluster.
     """
-    from nyl.cli.shared.invocation import run_operation
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
-    from nyl.engine.model.results import ReportKind
-    from nyl.engine.trees.cluster import OPERATION, update_cluster
+    from nyl.engine.trees.cluster import OPERATION
 
     return run_operation(
         lambda workspace: update_cluster(workspace, name, context),
@@ -74,13 +77,7 @@ def github_command(check_only: bool, force: bool, action: str | None, output: st
     The setup action is yours, and is written only if it is missing. A project that uses the action without
     nyl-reconcile.yml gains no workflows; `nyl init --github` adds them.
     """
-    from nyl.action.setup.workflows import OPERATION, update_github, update_text
-    from nyl.cli.shared.invocation import run_operation
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
-    from nyl.engine.model.results import ReportKind
-    from nyl.project.scaffold.action_reference import is_action_reference
-    from nyl.project.scaffold.workflow_check import LOCAL_ACTION
+    from nyl.action.setup.workflows import OPERATION
 
     if check_only and force:
         raise click.UsageError("--check cannot be combined with --force.")
@@ -103,11 +100,6 @@ def schemas_command(output: str) -> Exit:
     one of them exists, prints the settings to add instead. Run this command after upgrading nyl, installing a driver
     or changing `[units]` in nyl.toml.
     """
-    from nyl.cli.shared.invocation import run_operation
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
-    from nyl.engine.model.results import ReportKind
-
     return run_operation(_update_schemas, ReportKind.OPERATION, View(Form(output), as_text=_schemas_text), _SCHEMAS)
 
 
@@ -127,11 +119,7 @@ def source_locks_command(names: tuple[str, ...], target: str | None, check_only:
     OWNER limits the update to Environments, EnvironmentGroups, units, ApplicationGroups and DeploymentTargets with that
     name. Formatting and comments are preserved.
     """
-    from nyl.cli.shared.invocation import run_operation
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
-    from nyl.engine.commands.project.edit import OPERATION, update_source_locks
-    from nyl.engine.model.results import ReportKind
+    from nyl.engine.commands.project.edit import OPERATION
 
     return run_operation(
         lambda workspace: update_source_locks(workspace, check_only=check_only, target=target, names=names),
@@ -142,17 +130,12 @@ def source_locks_command(names: tuple[str, ...], target: str | None, check_only:
 
 
 def _update_schemas(workspace: Workspace) -> Report:
-    from nyl.engine.model.results import Report, ReportKind
-    from nyl.project.scaffold.editors import write_schemas
-
     editors = write_schemas(workspace.root, workspace.project_folder, workspace.kinds)
     details = {"written": list(editors.written), "missingSettings": editors.missing_settings}
     return Report(ReportKind.OPERATION, operation=_SCHEMAS, details=details)
 
 
 def _schemas_text(report: Report) -> str:
-    from nyl.cli.shared.editors import setting_lines
-
     details = report.details
     if "written" not in details:
         return ""
@@ -172,9 +155,6 @@ def _cluster_text(report: Report) -> str:
 
 
 def _source_locks_text(report: Report) -> str:
-    from nyl.core.exits import Exit
-    from nyl.report.tables import table
-
     moved = report.details.get("moved")
     if report.exit is Exit.ERROR or moved is None:
         return ""

@@ -1,17 +1,18 @@
 """The `nyl validate` command."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 import click
 
 from nyl.cli.lazy import examples
 from nyl.cli.shared.options import output_option, report_option, selection_options, single_option
-
-if TYPE_CHECKING:
-    from nyl.core.exits import Exit
-    from nyl.engine.model.requests import Selection
-    from nyl.report.report_files import Target
+lazy from nyl.cli.shared.invocation import run_operation
+lazy from nyl.cli.shared.output import Form
+lazy from nyl.cli.shared.view import View
+lazy from nyl.core.exits import Exit
+lazy from nyl.engine.model.requests import Selection, ValidateRequest
+lazy from nyl.engine.model.results import ReportKind
+lazy from nyl.report.report_files import Target
 
 
 @click.command("validate", epilog=examples("nyl validate", "nyl validate --at HEAD"))
@@ -26,12 +27,7 @@ def command(selected: Selection, at: str | None, output: str, targets: Sequence[
 
     Lists all errors and exits 1 if there are any.
     """
-    from nyl.cli.shared.invocation import run_operation
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
     from nyl.engine.commands.project.validate import validate
-    from nyl.engine.model.requests import ValidateRequest
-    from nyl.engine.model.results import ReportKind
 
     request = ValidateRequest(selected, at)
     view = View(Form(output), targets)

@@ -1,7 +1,6 @@
 """The `nyl verify` command."""
 
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 import click
 
@@ -9,12 +8,16 @@ from nyl.cli.lazy import examples
 from nyl.cli.shared.options import author_option, concurrency_option, selection_options, units_option, wait_lease_option
 from nyl.cli.shared.run_options import view_options
 from nyl.cli.shared.sectioned_command import SectionedCommand
-
-if TYPE_CHECKING:
-    from nyl.cli.shared.view import View
-    from nyl.core.exits import Exit
-    from nyl.engine.model.requests import Selection
-    from nyl.git.config import Identity
+lazy from nyl.action.github_run import on_trusted_checkout
+lazy from nyl.cli.shared.invocation import run_operation
+lazy from nyl.cli.shared.view import View
+lazy from nyl.cli.signals import cancelling_signals
+lazy from nyl.core.exits import Exit
+lazy from nyl.core.process.cancellation import CancellationToken
+lazy from nyl.engine.commands.verify.verify import verify
+lazy from nyl.engine.model.requests import Selection, VerifyRequest
+lazy from nyl.engine.model.results import ReportKind
+lazy from nyl.git.config import Identity
 
 
 @click.command(
@@ -38,14 +41,6 @@ def command(
 
     Exits 0 if there is no drift, 1 if a check could not be completed, or 3 on drift or a failed attestation.
     """
-    from nyl.action.github_run import on_trusted_checkout
-    from nyl.cli.shared.invocation import run_operation
-    from nyl.cli.signals import cancelling_signals
-    from nyl.core.process.cancellation import CancellationToken
-    from nyl.engine.commands.verify.verify import verify
-    from nyl.engine.model.requests import VerifyRequest
-    from nyl.engine.model.results import ReportKind
-
     request = VerifyRequest(selected, concurrency, author, wait_lease, units)
     cancellation = CancellationToken()
     with cancelling_signals(cancellation.cancel):

@@ -6,12 +6,10 @@ import zlib
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy import sqlite3
 
 from msgspec import MsgspecError, msgpack
-
-if TYPE_CHECKING:
-    import sqlite3
 
 _SCHEMA = """
 create table if not exists entries (
@@ -170,8 +168,6 @@ class CacheTable[ValueT]:
 
 
 def _connect(path: Path) -> sqlite3.Connection:
-    import sqlite3
-
     _make_folder(path.parent)
     try:
         return _open_database(path)
@@ -191,8 +187,6 @@ def _make_folder(folder: Path) -> None:
 
 
 def _open_database(path: Path) -> sqlite3.Connection:
-    import sqlite3
-
     if not path.exists():
         os.close(os.open(path, os.O_CREAT | os.O_WRONLY, 0o600))
     connection = sqlite3.connect(path, timeout=0.5, check_same_thread=False)

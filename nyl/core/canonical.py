@@ -7,6 +7,8 @@ import re
 from collections.abc import Mapping
 from typing import Any, NoReturn
 
+lazy import rfc8785
+
 _EXACT = 2**53 - 1
 """The largest integer that RFC 8785, whose numbers are doubles, supports."""
 
@@ -97,8 +99,6 @@ def _is_simple(value: Any) -> bool:
 
 def _parts(value: Any) -> list[bytes]:
     """Encode the containers here, because `rfc8785.dumps` rejects the integers in them that exceed `_EXACT`."""
-    import rfc8785
-
     if isinstance(value, Mapping):
         fields = sorted(value.items(), key=_utf16_units)
         return _enclosed(b"{", [[rfc8785.dumps(key), b":", *_parts(item)] for key, item in fields], b"}")

@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Protocol
 
 from msgspec import Struct
+lazy import tenacity
 
 _NANOS = 1_000_000_000
 
@@ -112,8 +113,6 @@ def attempts(sleep: Callable[[float], None], limit: int | None, backoff: Backoff
     `sleep` is `Clock.sleep`, or a wrapper that reports or shortens the pause. No pause follows the last attempt.
     """
     yield 1
-    import tenacity  # Slow to import, and most first attempts succeed.
-
     exponential = tenacity.wait_exponential(backoff.first, backoff.longest, backoff.factor)
     # Tenacity only paces the loop. Each attempt gets the result None, which `retry_always` retries. At the limit, the
     # callback ends the loop in place of a RetryError.

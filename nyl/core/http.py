@@ -1,13 +1,14 @@
 """Describe HTTP connection failures without exposing library internals."""
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
+lazy from ssl import SSLCertVerificationError
 
-if TYPE_CHECKING:
-    from ssl import SSLCertVerificationError
+lazy from requests import ConnectionError as NoConnection
+lazy from requests import RequestException, Timeout
+lazy from requests.exceptions import ChunkedEncodingError, ProxyError
 
-    from requests import RequestException
+lazy from nyl.core.tls import UnreadableBundle
 
 # The positive codes are OpenSSL's, and the negative ones are those of macOS.
 _OUTSIDE_VALIDITY_PERIOD = (9, 10, -67818, -67819)
@@ -16,11 +17,6 @@ _WRONG_HOST = (62, 64, -67602)
 
 def why_unanswered(error: RequestException) -> str:
     """Describe a failed request in a clause suitable for an error message."""
-    from requests import ConnectionError as NoConnection
-    from requests import Timeout
-    from requests.exceptions import ChunkedEncodingError, ProxyError
-
-    from nyl.core.tls import UnreadableBundle
 
     if isinstance(error, UnreadableBundle):
         return str(error)
@@ -42,8 +38,6 @@ def why_unanswered(error: RequestException) -> str:
 
 def certificate_fix(error: RequestException, variable: str = "REQUESTS_CA_BUNDLE") -> str | None:
     """Return the fix if a certificate caused the failure. `variable` selects the client's certificate authorities."""
-    from nyl.core.tls import UnreadableBundle
-
     if isinstance(error, UnreadableBundle):
         return f"set `{variable}` to the absolute path of a PEM file, or unset it"
     untrusted = _certificate_error(error)
@@ -57,8 +51,6 @@ def certificate_fix(error: RequestException, variable: str = "REQUESTS_CA_BUNDLE
 
 
 def _certificate_error(error: BaseException) -> SSLCertVerificationError | None:
-    from ssl import SSLCertVerificationError
-
     return next((cause for cause in _causes(error) if isinstance(cause, SSLCertVerificationError)), None)
 
 

@@ -2,11 +2,11 @@
 
 import os
 
+lazy import uuid_utils
+
 
 def new_id() -> str:
     """Return a UUIDv7, so that run and incarnation IDs sort by creation time."""
-    import uuid_utils
-
     return str(uuid_utils.uuid7())
 
 

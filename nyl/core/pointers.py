@@ -4,6 +4,8 @@ import json
 import re
 from typing import Any
 
+lazy from jsonpointer import JsonPointer, JsonPointerException
+
 
 def join(parent: str, *keys: str | int) -> str:
     """Append escaped keys to a pointer."""
@@ -40,8 +42,6 @@ def with_parents(pointer: str) -> list[str]:
 
 def split(pointer: str) -> tuple[str, ...]:
     """Return a pointer's unescaped tokens. Raises ValueError if it is malformed."""
-    from jsonpointer import JsonPointer, JsonPointerException
-
     try:
         return tuple(JsonPointer(pointer).parts)
     except JsonPointerException as error:

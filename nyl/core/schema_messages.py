@@ -9,11 +9,9 @@ alternatives.
 """
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from nyl.core.corrections import Corrector
-
+lazy from nyl.core.corrections import Corrector
 
 CUSTOM_REASON = "x-reason"
 """A schema keyword that replaces the generated reason, as in `"x-reason": "must be a duration such as 90s"`."""

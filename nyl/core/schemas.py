@@ -14,14 +14,14 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import starmap
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy from jsonschema import Draft202012Validator
 
 from nyl.core.pointers import field_path, join, split
 from nyl.core.schema_messages import CUSTOM_REASON, fix_for, reason_for
 from nyl.core.stray_text import NO_BREAK_SPACE, has_no_break_space
-
-if TYPE_CHECKING:
-    from nyl.core.corrections import Corrector
+lazy from nyl.core.corrections import Corrector
 
 
 @dataclass(frozen=True)
@@ -98,21 +98,15 @@ class Validator:
         return sorted(problems, key=lambda problem: (problem.pointer, problem.reason))
 
     def _corrector(self) -> Corrector:
-        from nyl.core.corrections import Corrector
-
         return Corrector(self._schema, lambda part, schema: self._compiled.evolve(schema=schema).is_valid(part))
 
 
 def flaws(schema: Mapping[str, Any]) -> list[SchemaProblem]:
     """Return the mistakes in a schema itself, according to the draft 2020-12 metaschema."""
-    from jsonschema import Draft202012Validator
-
     return Validator(Draft202012Validator.META_SCHEMA).problems(schema)
 
 
 def _compile(schema: Mapping[str, Any]) -> Any:
-    from jsonschema import Draft202012Validator
-
     return Draft202012Validator(schema)
 
 

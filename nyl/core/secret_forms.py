@@ -16,6 +16,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from urllib.parse import quote, quote_plus, unquote
+lazy import html
 
 SHORTEST_MASKED = 4
 """Shorter values are never masked, because that would hide ordinary text."""
@@ -148,8 +149,6 @@ def member_forms(secret: str) -> frozenset[str]:
 
 
 def _encodings(text: str) -> Iterator[str]:
-    import html  # Loads a large table, which a command without secrets does not need.
-
     raw = text.encode("utf-8", "surrogatepass")
     yield text
     # Escaped as a JSON string, once or twice. Go's encoder also escapes `<`, `>` and `&`, and some encoders escape `/`.

@@ -6,6 +6,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stderr, redirect_stdout, suppress
 from typing import TextIO
 
+lazy from nyl.core.codes import Code
+lazy from nyl.core.diagnostics import NylError
+
 _kept: list[TextIO] = []
 """The real stdout while `kept_stdout` redirects it."""
 
@@ -73,9 +76,6 @@ def _open_terminal() -> TextIO:
     try:
         descriptor = os.open("/dev/tty", os.O_WRONLY)
     except OSError as error:
-        from nyl.core.codes import Code
-        from nyl.core.diagnostics import NylError
-
         raise NylError(
             Code.FILE_INACCESSIBLE,
             f"Cannot ask for confirmation, because /dev/tty could not be opened: {error.strerror}.",
@@ -106,9 +106,6 @@ def write_out(text: str) -> None:
     except BrokenPipeError:
         _discard(stream)
     except OSError as error:
-        from nyl.core.codes import Code
-        from nyl.core.diagnostics import NylError
-
         _discard(stream)
         raise NylError(
             Code.REPORT_UNWRITABLE,

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
+lazy import tempfile
 
 from msgspec import Struct
 
@@ -140,8 +141,6 @@ class Spool:
     @cached_property
     def descriptor(self) -> int:
         """The file, which is created on first use and closed when no text refers to it. Raises OSError."""
-        import tempfile
-
         with tempfile.TemporaryFile(prefix="nyl-spool-") as file:
             descriptor = os.dup(file.fileno())
         weakref.finalize(self, os.close, descriptor)

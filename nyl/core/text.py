@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable
+lazy from difflib import get_close_matches
 
 from msgspec import Struct
 
@@ -71,8 +72,6 @@ def did_you_mean(word: str, known: Iterable[str], otherwise: str) -> str:
 
 def nearest(word: str, known: Iterable[str]) -> str | None:
     """Return the closest match for a misspelt word, or None."""
-    from difflib import get_close_matches
-
     lowered = {candidate.lower(): candidate for candidate in sorted(known)}
     matches = get_close_matches(word.lower(), list(lowered), n=1, cutoff=0.6)
     return lowered[matches[0]] if matches else None

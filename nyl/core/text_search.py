@@ -9,6 +9,8 @@ from collections.abc import Iterable, Iterator
 from functools import cached_property
 from typing import TYPE_CHECKING
 
+lazy from ahocorasick_rs import Implementation
+
 if TYPE_CHECKING:
     from ahocorasick_rs import AhoCorasick
 
@@ -76,7 +78,7 @@ class Finder:
 
     @cached_property
     def _automaton(self) -> AhoCorasick:
-        from ahocorasick_rs import AhoCorasick, Implementation
+        from ahocorasick_rs import AhoCorasick
 
         # A DFA would search faster, but takes far longer to build than most texts take to search.
         return AhoCorasick(self._prefixes, store_patterns=False, implementation=Implementation.ContiguousNFA)

@@ -9,6 +9,7 @@ from requests.adapters import HTTPAdapter
 from requests.exceptions import SSLError
 from requests.utils import DEFAULT_CA_BUNDLE_PATH
 from urllib3.util import Retry
+lazy import truststore
 
 
 class UnreadableBundle(SSLError):
@@ -52,8 +53,6 @@ def _system_context_class() -> type[ssl.SSLContext]:
     # pip-system-certs replaces the class with pip's copy of truststore. Wrapping that again recurses endlessly.
     if ssl.SSLContext.__module__ != "ssl":
         return ssl.SSLContext
-    import truststore
-
     return truststore.SSLContext
 
 

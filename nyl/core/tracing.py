@@ -12,10 +12,10 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING
+lazy import shlex
 
-if TYPE_CHECKING:
-    from nyl.core.masking import Masker
+lazy from nyl.core.masking import MASK, Masker, combined_masker
+lazy from nyl.core.secret_forms import secret_texts
 
 _SENSITIVE_WORD = (
     r"(?:passw(?:or)?d|passphrase|secret|token|creds|credentials?|authorization|extraheader"
@@ -63,8 +63,6 @@ def is_tracing() -> bool:
 def hide_values(values: Iterable[str]) -> None:
     """Mask these secrets in the rest of the trace."""
     if is_tracing():
-        from nyl.core.secret_forms import secret_texts
-
         _secrets.update(secret_texts(values))
 
 
@@ -88,9 +86,6 @@ def trace_command(argv: Sequence[str], variables: Mapping[str, str]) -> None:
     write = _write
     if write is None:
         return
-    import shlex
-
-    from nyl.core.masking import MASK
 
     # Keep these credentials masked in later entries too, because an error from the command may quote them.
     hide_credentials(variables)
@@ -111,8 +106,6 @@ def trace_error(message: str, label: str = "") -> None:
     write = _write
     if write is None or not _traces_errors.get():
         return
-    from nyl.core.masking import MASK
-
     text = _masked(message, _masker())
     # Mask only the value after `password=` or `--password `, because the message continues after it. "secrets: " is
     # exempt, since it is prose in messages such as "Cannot read secrets: a.yaml".
@@ -122,8 +115,6 @@ def trace_error(message: str, label: str = "") -> None:
 
 
 def _masker() -> Masker:
-    from nyl.core.masking import combined_masker
-
     masker = combined_masker()
     masker.add(*_secrets)
     return masker
@@ -131,7 +122,5 @@ def _masker() -> Masker:
 
 def _masked(text: str, masker: Masker) -> str:
     """Mask the known secrets, and each URL's user and query, as in `https://***@example.com/chart?***`."""
-    from nyl.core.masking import MASK
-
     text = re.sub(r"(?<=://)[^/\s]+@", f"{MASK}@", masker.mask(text))
     return re.sub(r"(://[^\s?]+\?)\S+", rf"\1{MASK}", text)

@@ -20,6 +20,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
+lazy from tempfile import TemporaryDirectory
 
 from msgspec import Struct
 
@@ -96,8 +97,6 @@ def git_with_attributes(
 
     `git --attr-source` requires Git 2.41, so the files are written to a temporary working tree.
     """
-    from tempfile import TemporaryDirectory
-
     gateway = repository.gateway.with_config([("core.bare", "false"), *settings])
     with TemporaryDirectory(prefix="nyl-attributes-") as directory:
         tree = Path(directory).absolute() / "tree"

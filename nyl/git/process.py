@@ -24,6 +24,7 @@ from typing import IO, TYPE_CHECKING, Any, cast
 
 import msgspec
 from msgspec import Struct
+lazy from git.exc import GitCommandNotFound
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -257,8 +258,6 @@ def _start_with_gitpython(
     arguments: Sequence[str], cwd: Path, variables: Mapping[str, str], unset: frozenset[str]
 ) -> Process:
     git = _import_gitpython()(str(cwd))
-    from git.exc import GitCommandNotFound
-
     # GitPython can only add to this process's environment, so `env -u` removes the unwanted variables.
     unwanted = (unset | os.environ.keys()) - variables.keys()  # noqa: TID251
     removals = [option for name in sorted(unwanted) for option in ("-u", name)]

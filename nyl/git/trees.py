@@ -16,6 +16,8 @@ from functools import cached_property
 from pathlib import PurePosixPath
 from typing import Any, cast
 
+lazy from pathspec import PathSpec
+
 _RECORD_END = re.compile(b"\0")
 _DIRECTORY_MODE = b"40000"
 _SUBMODULE_MODE = b"160000 "
@@ -180,8 +182,6 @@ class TreeListing(Mapping[str, TreeEntry]):
         return cast(T, self._remembered[key])
 
     def _glob(self, pattern: str) -> tuple[str, ...]:
-        from pathspec import PathSpec
-
         spec = PathSpec.from_lines("gitignore", ["/" + pattern])
         return tuple(filter(spec.match_file, self._glob_candidates(pattern)))
 

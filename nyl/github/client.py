@@ -18,19 +18,20 @@ PyGithub is imported on the first request.
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec import Struct, ValidationError
+lazy from github import Auth, Github, GithubException
+lazy from github.Repository import Repository
+lazy from requests import RequestException
+lazy from requests.utils import parse_header_links
 
 from nyl import __version__
 from nyl.core.clock import NETWORK, Clock, attempts
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.http import certificate_fix, why_unanswered
-
-if TYPE_CHECKING:
-    from github import Github
-    from github.Repository import Repository
+lazy from nyl.github.connection import use_system_trust
 
 API_VERSION = "2022-11-28"
 """The REST API version. Every supported Enterprise Server has it, whereas older ones lack its successor, 2026-03-10.
@@ -98,9 +99,6 @@ class GitHub:
     @cached_property
     def api(self) -> Github:
         """The PyGithub client, with its retries, throttling and eager loading disabled."""
-        from github import Auth, Github
-
-        from nyl.github.connection import use_system_trust
 
         client = Github(
             auth=Auth.Token(self._access.token),
@@ -170,9 +168,6 @@ class GitHub:
 
         Only a rate-limited request is sent again, because GitHub did not process it.
         """
-        from github import GithubException
-        from requests import RequestException
-
         while True:
             try:
                 return call()
@@ -270,8 +265,6 @@ def _unclear(asked: Asked, why: str, fix: str | None = None) -> NoClearAnswer:
 
 
 def _next_page(headers: Mapping[str, Any]) -> str | None:
-    from requests.utils import parse_header_links
-
     links = parse_header_links(str(headers.get("link", "")))
     return next((link["url"] for link in links if link.get("rel") == "next"), None)
 

@@ -17,6 +17,9 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from msgspec import Struct
+lazy from github.Issue import Issue
+lazy from github.NamedUser import NamedUser
+lazy from github.Organization import Organization
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -24,10 +27,7 @@ from nyl.github.client import Asked, GitHub, NoClearAnswer, NotFound
 from nyl.github.comment_targets import CommentTarget
 
 if TYPE_CHECKING:
-    from github.Issue import Issue
     from github.IssueComment import IssueComment
-    from github.NamedUser import NamedUser
-    from github.Organization import Organization
 
 BODY_LIMIT = 65_536
 """GitHub's limit in characters, conservatively applied to bytes."""

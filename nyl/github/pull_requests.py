@@ -1,14 +1,11 @@
 """Read pull requests from GitHub's API. One may have been closed, or have a new head, since a run's event."""
 
-from typing import TYPE_CHECKING
+lazy from github.PullRequest import PullRequest as ApiPullRequest
 
 from nyl.core.structs import replace
 from nyl.github.client import Asked, GitHub
 from nyl.github.comment_targets import CommentTarget
 from nyl.github.context import PullRequest
-
-if TYPE_CHECKING:
-    from github.PullRequest import PullRequest as ApiPullRequest
 
 
 def is_open(github: GitHub, target: CommentTarget) -> bool:

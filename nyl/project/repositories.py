@@ -12,6 +12,8 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.text import suggest
+lazy from nyl.git.config import comparable_url
+lazy from nyl.git.refs import check_url
 
 _OWN_REPOSITORY = ""
 """Identifies the project's repository when it has no URL."""
@@ -83,16 +85,12 @@ def spellings(repository: RepositoryLocation | None, own_url: str | None) -> fro
 
     If `repository` is None, it is the project's repository, whose URL is `own_url`.
     """
-    from nyl.git.config import comparable_url
-
     if repository is None:
         return frozenset({comparable_url(own_url) if own_url else _OWN_REPOSITORY})
     return frozenset(comparable_url(url) for url in (repository.url, repository.pushed_to))
 
 
 def _check_url(url: str, location: Location | None) -> None:
-    from nyl.git.refs import check_url
-
     try:
         check_url(url)
     except NylError as error:

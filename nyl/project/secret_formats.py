@@ -12,10 +12,13 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+lazy from dotenv.parser import parse_stream
+
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.text import text_problem
 from nyl.core.tool_result import UNREADABLE_SECRETS
+lazy from nyl.core.yaml.io import load_documents
 
 _DOTENV = re.compile(
     r"""
@@ -36,8 +39,6 @@ def secret_values(data: bytes, what: str) -> dict[str, str]:
     Integers and booleans become strings. Nulls and lists are skipped, and so are floats, because a parsed float may not
     convert back to the text in the file.
     """
-    from nyl.core.yaml.io import load_documents
-
     if text_problem(data) is not None:
         raise unavailable(f"{what} is not UTF-8 text", "save it as UTF-8")
     text = data.decode("utf-8-sig")
@@ -59,8 +60,6 @@ def secret_values(data: bytes, what: str) -> dict[str, str]:
 
 def _dotenv_values(text: str, what: str) -> dict[str, str]:
     """Parse `KEY=value` lines. Variables are not expanded, because passwords can contain `$`."""
-    from dotenv.parser import parse_stream
-
     values = {}
     for binding in parse_stream(io.StringIO(text, newline=None)):
         if binding.error:

@@ -14,16 +14,13 @@ import shlex
 import threading
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from nyl.core.diagnostics import NylError
 from nyl.core.tool_result import NOT_ON_PATH, ExitCodeError
 from nyl.project.config import SecretsConfig, SecretsProviderKind
 from nyl.project.secret_formats import secret_values, unavailable
-
-if TYPE_CHECKING:
-    from nyl.git.repository import Repository
-
+lazy from nyl.git.repository import Repository
 
 MERGE_CONFLICT = re.compile(r"^<{7} .*^>{7} ", re.MULTILINE | re.DOTALL)
 """Matches Git's conflict markers, from `<<<<<<<` to `>>>>>>>`."""

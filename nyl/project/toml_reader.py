@@ -13,11 +13,13 @@ import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any
+lazy import tomllib
 
 from nyl.core.canonical import is_deeper
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError, Problems
 from nyl.core.text import suggest, text_problem
+lazy from nyl.core.stray_text import stray_text
 
 _MAX_DEPTH = 200
 _SYNTAX_FIX = (
@@ -39,8 +41,6 @@ def parse_toml(text: str, file: str) -> dict[str, Any]:
     """Parse TOML. Raises NYL-CONFIG-INVALID."""
     if not text.strip():
         return {}
-    import tomllib
-
     try:
         table = tomllib.loads(text)
         if is_deeper(table, _MAX_DEPTH):
@@ -145,8 +145,6 @@ def _corrected(value: Any, read: Callable[[Any], Any]) -> str | None:
 
 
 def _syntax_error(text: str, file: str, parser_message: str) -> NylError:
-    from nyl.core.stray_text import stray_text
-
     match = re.search(r"line (\d+)", parser_message)
     line = int(match.group(1)) if match else text.count("\n") + 1
     if stray := stray_text(text.split("\n")[line - 1]):

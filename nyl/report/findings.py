@@ -9,7 +9,6 @@ with a `forecast` has only a provisional plan, which their text calls "the previ
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity, merged
@@ -18,10 +17,9 @@ from nyl.core.structs import replace
 from nyl.core.text import counted
 from nyl.engine.model.results import AttestationStatus, Report, UnitReport
 from nyl.report.reasons import reworded
+lazy from nyl.engine.model.policies import PolicyResult
 
 # A run without policies does not import their module, so this one compares strings such as "fail" instead of enums.
-if TYPE_CHECKING:
-    from nyl.engine.model.policies import PolicyResult
 
 _POLICY_RESULTS = {"pass": "passed", "fail": "failed", "waived": "failed and was waived", "skipped": "was skipped"}
 _ENFORCEMENTS = {"deny": "denied the plan", "approval": "failed and needs a waiver", "warn": "failed (warning only)"}

@@ -11,7 +11,7 @@ from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from types import TracebackType
-from typing import TYPE_CHECKING, Self, TextIO
+from typing import Self, TextIO
 
 from nyl.core.clock import Clock
 from nyl.core.structs import replace
@@ -21,9 +21,7 @@ from nyl.report.plain_progress import WorkProgress, elapsed, event_lines
 from nyl.report.tables import verdict_color
 from nyl.report.terminal import colored, formatting_for, inert_lines, one_line, terminal_width, wrapped
 from nyl.report.tool_output import ToolLines
-
-if TYPE_CHECKING:
-    from nyl.report.progress_bar import Footer, Frame
+lazy from nyl.report.progress_bar import Footer, Frame
 
 _REDRAW_SECONDS = 0.125
 _MAX_BUFFERED_CHARACTERS = 256 * 1024
@@ -125,8 +123,6 @@ class LiveProgress:
         with suppress(OSError, ValueError):  # continue without progress if the terminal closes
             while not self._closed.wait(_REDRAW_SECONDS):
                 if self._footer is None and self._clock.monotonic() - self._started >= self._delay:
-                    from nyl.report.progress_bar import Footer
-
                     with self._flush_lock:
                         self._footer = Footer(self._stream, self._frame)
                         self._footer.live.start()

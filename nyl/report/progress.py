@@ -9,6 +9,7 @@ from typing import Protocol, Self
 from nyl.core.clock import Clock
 from nyl.engine.model.events import Event
 from nyl.report.plain_progress import Arrangement, InOrder, PlainProgress
+lazy from nyl.report.live_progress import LiveProgress
 
 _PATIENCE_SECONDS = 0.8
 
@@ -71,8 +72,6 @@ def progress_view(
     if mode is ProgressMode.OFF or sys.stderr is None:
         return SilentProgress()
     if mode is ProgressMode.BAR or (mode is not ProgressMode.PLAIN and _redraws(environ)):
-        from nyl.report.live_progress import LiveProgress
-
         delay = _PATIENCE_SECONDS if mode is ProgressMode.PATIENT else 0
         return LiveProgress(
             sys.stderr, clock, unit_output=unit_output, holds_output=holds_output, delay=delay, environ=environ

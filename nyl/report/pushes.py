@@ -1,15 +1,16 @@
 """Summary lines and plans for the pre-push hook."""
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from nyl.core.diagnostics import Severity, merged_environments
 from nyl.core.structs import replace
 from nyl.engine.commands.hook.pre_push import CheckedProject, PushReport
 from nyl.report.terminal import one_line
-
-if TYPE_CHECKING:
-    from nyl.engine.commands.hook.push_plans import PushPlan
+lazy from nyl.core.text import counted
+lazy from nyl.engine.commands.hook.push_plans import PushPlan
+lazy from nyl.engine.model.results import Action
+lazy from nyl.report.quiet import without_redundant_warnings
+lazy from nyl.report.text import needs_attention, report_chunks
 
 _NAMED = 3
 _SHORT = 12
@@ -30,8 +31,6 @@ def push_line(report: PushReport) -> str:
 
 def for_terminal(planned: PushPlan) -> PushPlan:
     """Omit the list of leaving units and the warnings that only repeat the rows."""
-    from nyl.report.quiet import without_redundant_warnings
-
     report = without_redundant_warnings(planned.report)
     sections = tuple(replace(section, leaving=()) for section in report.environments)
     return replace(planned, report=replace(report, environments=sections))
@@ -39,10 +38,6 @@ def for_terminal(planned: PushPlan) -> PushPlan:
 
 def plan_chunks(planned: PushPlan) -> Iterator[str]:
     """Yield a summary line and the changes of each environment. Unchanged units are only counted."""
-    from nyl.core.text import counted
-    from nyl.engine.model.results import Action
-    from nyl.report.text import needs_attention, report_chunks
-
     for section in planned.report.environments:
         if section.source is None:
             continue  # the diagnostics say why there is no plan

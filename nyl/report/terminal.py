@@ -13,6 +13,7 @@ from contextvars import ContextVar
 from typing import TextIO
 
 import click
+lazy from rich.cells import cell_len
 
 from nyl.core.diagnostics import Diagnostic, Severity, merged_environments
 
@@ -89,8 +90,6 @@ def display_width(text: str) -> int:
     """Return the number of columns that escaped text takes."""
     if text.isascii():
         return len(text)
-    from rich.cells import cell_len
-
     return cell_len(text)
 
 

@@ -33,6 +33,7 @@ from nyl.project.secrets import SecretsProvider, VariableSecrets, how_to_set
 from nyl.units.driver import Driver, ReceiptFacts, UsesSecrets
 from nyl.units.machine import proxy_credentials
 from nyl.units.outcomes import Failed, FailureCategory
+lazy from nyl.core.secret_forms import SHORTEST_MASKED
 
 WITHHELD_VARIABLES = "NYL_WITHHELD_VARIABLES"
 """Lists the withheld variables, or `*` for all secrets. nyl's GitHub Action sets it in jobs that plan or verify."""
@@ -84,8 +85,6 @@ class Admitted:
 
         `secret_variables` are the runner's variables that come from GitHub secrets.
         """
-        from nyl.core.secret_forms import SHORTEST_MASKED
-
         fix = "use a longer value"
         if self.is_editable:
             fix += ", or move it to `spec.env.values` if it is not confidential"

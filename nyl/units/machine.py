@@ -8,6 +8,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.text import enumerated
 from nyl.project.runner_settings import PROXIES
+lazy from nyl.core.secret_forms import url_passwords
 
 _CERTIFICATES = (
     *("SSL_CERT_FILE", "SSL_CERT_DIR", "NIX_SSL_CERT_FILE", "CURL_CA_BUNDLE", "REQUESTS_CA_BUNDLE", "PIP_CERT"),
@@ -34,8 +35,6 @@ def proxy_credentials(variables: Mapping[str, str]) -> Iterator[str]:
     for name in PROXIES:
         login = variables.get(name, "").split("://", 1)[-1].rpartition("@")[0]
         if login.partition(":")[2]:
-            from nyl.core.secret_forms import url_passwords
-
             yield from (login, unquote(login), *url_passwords(f"http://{login}@"))
 
 

@@ -17,7 +17,8 @@ from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from importlib.metadata import entry_points
 
 from msgspec import Struct
 
@@ -25,9 +26,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.project.resources import UNITS, is_reserved
 from nyl.project.units import UnitKind
-
-if TYPE_CHECKING:
-    from nyl.units.driver import Driver
+lazy from nyl.units.driver import Driver
+lazy from nyl.units.protocol import GuardedDriver, protocol_problems
 
 _ENTRY_POINT_GROUP = "nyl.drivers"
 INSTALL_DRIVER = "install the package that provides the driver"
@@ -79,8 +79,6 @@ def installed_packages() -> Mapping[str, tuple[DriverPackage, ...]]:
     """Return the driver packages by API version without importing them. Those reserved for nyl are skipped."""
     if not any(map(_mentions_drivers, sys.path)):
         return {}
-    from importlib.metadata import entry_points
-
     found: dict[str, dict[str, DriverPackage]] = {}
     for entry in entry_points(group=_ENTRY_POINT_GROUP):
         package = f"{entry.dist.name} {entry.dist.version}" if entry.dist else entry.value
@@ -217,8 +215,6 @@ def _describe(driver: Driver) -> UnitKind:
 
 
 def _load_packages(api_version: str, packages: tuple[DriverPackage, ...]) -> dict[str, Driver]:
-    from nyl.units.protocol import GuardedDriver, protocol_problems
-
     drivers: dict[str, Driver] = {}
     owners: dict[str, str] = {}
     for package in packages:

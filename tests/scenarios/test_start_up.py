@@ -86,7 +86,7 @@ _ARGUMENTS = {
 @pytest.mark.slow
 @pytest.mark.parametrize(("name", "command"), every_command().items(), ids=every_command())
 def test_every_command_runs_in_a_fresh_interpreter(reconciled, name, command):
-    """Other tests fork a process that has imported all of nyl, which hides faults in function-level imports."""
+    """Other tests fork a process that has imported all of nyl, which hides faults in lazy imports."""
     environment = ["-e", "dev"] if any("-e" in parameter.opts for parameter in command.params) else []
     _, errors = reconciled.start_installed(*name.split(), *environment, *_ARGUMENTS.get(name, "").split()).communicate()
     for fault in ("Traceback", "NYL-INTERNAL", "NYL-USAGE"):

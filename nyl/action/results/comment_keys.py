@@ -1,6 +1,7 @@
 """Choose the key of a step's pull request comment. A later comment with the same key replaces it."""
 
 from collections.abc import Mapping
+lazy import hashlib
 
 from nyl.action.inputs import ActionInputs, Command
 
@@ -32,6 +33,4 @@ def step_key(inputs: ActionInputs, environ: Mapping[str, str]) -> str:
 def _shortened(key: str) -> str:
     if len(key) <= _KEPT_KEY_LENGTH:
         return key
-    import hashlib
-
     return f"{key[:_KEPT_KEY_LENGTH]}#{hashlib.sha256(key.encode()).hexdigest()[:16]}"

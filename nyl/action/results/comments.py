@@ -42,6 +42,16 @@ from nyl.report.markdown.workflow_approvals import (
     with_plans,
     workflow_name,
 )
+lazy from nyl.action.results.bypasses import bypass_advice
+lazy from nyl.action.stages.stage_facts import later_environments
+lazy from nyl.action.stages.stage_rules import environments_after
+lazy from nyl.report.markdown.deploy_steps import (
+    duration_note,
+    later_stages_note,
+    plan_note,
+    result_steps,
+    resume_steps,
+)
 
 _MAX_OMISSION_NOTE_LENGTH = 2_000
 _MAX_OBJECTIONS = 3
@@ -91,9 +101,6 @@ def later_stages_alert(inputs: ActionInputs, process: Surroundings) -> str:
     """Return an alert with the environments that would have followed the step's only environment, or ''."""
     if not inputs.run_stages:
         return ""
-    from nyl.action.results.bypasses import bypass_advice
-    from nyl.action.stages.stage_rules import environments_after
-
     [environment] = inputs.environments
     later = environments_after(environment, inputs.run_stages)
     if not later:
@@ -202,8 +209,6 @@ def with_resume_steps(
     inputs: ActionInputs, step: StepReport, document: Document, environment: str, process: Surroundings
 ) -> StepReport:
     """Explain how to end an environment's pause, and which change digests to approve with it."""
-    from nyl.report.markdown.deploy_steps import resume_steps
-
     receives_promotions = bool(open_workspace(process).worktree.environments[environment].source.promotion_path)
     # The instructions suggest `nyl-approve`, which here would deploy the rolled-back promotion again. Omit them.
     if receives_promotions:
@@ -241,9 +246,6 @@ def with_deploy_steps(inputs: ActionInputs, step: StepReport, document: Document
     The operation has two steps. The plan's summary tells the reviewers what they approve, and the reconcile's explains
     how to approve waiting units. Both can end with a note on the commit's lifetime, and one on later environments.
     """
-    from nyl.action.stages.stage_facts import later_environments
-    from nyl.report.markdown.deploy_steps import duration_note, later_stages_note, plan_note, result_steps
-
     [environment] = inputs.environments
     section = document["environments"].get(environment)
     if section is None or not section.get("source"):  # the notes below need the source commit

@@ -28,6 +28,11 @@ from nyl.github.actions import workflow_command
 from nyl.github.context import PUSH, WORKFLOW_DISPATCH, ActionsContext
 from nyl.report.markdown.escape import clipped, code, prose
 from nyl.report.report_files import WrittenReport
+lazy from nyl.action.plans.rotations import promotion_targets, rotated_environments
+lazy from nyl.action.stages.newer_commits import moved_branch_reason_if_readable, superseded_reason
+lazy from nyl.action.stages.release_branches import deployed_on_merge
+lazy from nyl.action.stages.stage_facts import other_later_pipelines, project_stages
+lazy from nyl.action.stages.stage_rules import staged_environments
 
 _LONGEST_NOTE = 1_000
 
@@ -122,11 +127,6 @@ def _plans_deployment(inputs: ActionInputs, environ: Mapping[str, str]) -> bool:
 
 def with_stages(inputs: ActionInputs, step: StepReport, process: Surroundings) -> StepReport:
     """Add `merge_environments` and `stages` to the report of `validate`. Prints a notice about skipped environments."""
-    from nyl.action.plans.rotations import promotion_targets, rotated_environments
-    from nyl.action.stages.release_branches import deployed_on_merge
-    from nyl.action.stages.stage_facts import project_stages
-    from nyl.action.stages.stage_rules import staged_environments
-
     environments = deployed_on_merge(step.report.environments, process, inputs.release_branches)
     staged = staged_environments(environments or (), inputs.skip_environments, inputs.require_environment)
     if inputs.skip_environments:
@@ -148,9 +148,6 @@ def skip_if_superseded(inputs: ActionInputs, step: StepReport, process: Surround
 
     A step that has deployed nothing then posts no comment, unless it must warn about other teams' environments.
     """
-    from nyl.action.stages.newer_commits import moved_branch_reason_if_readable, superseded_reason
-    from nyl.action.stages.stage_facts import other_later_pipelines
-
     reason = superseded_reason(inputs.command, step.exit, step.report.diagnostics, process)
     # A new commit on the job's branch can also supersede a step that has no error. That applies to a plan, and to a
     # reconcile that was not started because of the commit, and so reports no environments.

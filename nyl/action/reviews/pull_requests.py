@@ -12,6 +12,7 @@ from nyl.github.client import GitHub
 from nyl.github.comment_targets import CommentTarget, Nowhere, comment_target
 from nyl.github.context import PUSH, WORKFLOW_DISPATCH, ActionsContext
 from nyl.github.pull_requests import commit_pull_requests
+lazy from nyl.action.reviews.merged_comments import merged_requests
 
 
 def step_targets(github: GitHub, context: ActionsContext, process: Surroundings) -> list[CommentTarget] | Nowhere:
@@ -30,8 +31,6 @@ def _last_merged(github: GitHub, context: ActionsContext, process: Surroundings)
     own = comment_target(replace(context, event=PUSH), partial(commit_pull_requests, github))
     if isinstance(own, CommentTarget):
         return [own]
-    from nyl.action.reviews.merged_comments import merged_requests
-
     request = next(merged_requests(open_workspace(process), github, context.repository), None)
     return own if request is None else [CommentTarget(request.repository, request.number)]
 
@@ -41,8 +40,6 @@ def _merged_earlier(github: GitHub, context: ActionsContext, process: Surroundin
     commits = context.pushed_commits - {context.sha}
     if not commits:
         return []
-    from nyl.action.reviews.merged_comments import merged_requests
-
     try:
         requests = list(merged_requests(open_workspace(process), github, context.repository, among=commits))
     except NylError as error:

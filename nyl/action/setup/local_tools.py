@@ -10,6 +10,7 @@ from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.project.scaffold.setup_steps import terraform_tools
 from nyl.units.terraform.discovery import PROGRAMS
 from nyl.units.terraform.tool_version import NO_EXTRA_ARGUMENTS
+lazy from nyl.kubernetes.expansion.helm import program_identity, version_number
 
 _PROGRAMS = {**PROGRAMS, "Terragrunt": "terragrunt"}
 _TIMEOUT_SECONDS = 30
@@ -25,8 +26,6 @@ def installed_helm(workspace: Workspace) -> str:
     """Return the version of the Helm on PATH, or '' if there is none or the project has no Kubernetes resources."""
     if workspace.worktree.kubernetes.is_empty:
         return ""
-    from nyl.kubernetes.expansion.helm import program_identity, version_number
-
     return version_number(program_identity(workspace.environ))
 
 

@@ -17,7 +17,6 @@ from collections.abc import Mapping
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from nyl.action.command_lines import ReportFiles, command_line
 from nyl.action.inputs import WRITING, ActionInputs, Command
@@ -33,9 +32,17 @@ from nyl.core.streams import write_out
 from nyl.core.system import Surroundings, surroundings
 from nyl.engine.model.results import Report, ReportKind
 from nyl.github.actions import workflow_command
-
-if TYPE_CHECKING:
-    from nyl.cli.shared.reviewed_runs import SeenLookup
+lazy from nyl.action.plans.skipped_plans import skipped_plan
+lazy from nyl.action.results.failures import unexplained_failure
+lazy from nyl.action.stages.newer_commits import moved_branch_reason, wait_for_runs
+lazy from nyl.cli.action.early_plans import plan_stages
+lazy from nyl.cli.action.loss_review import LossReview
+lazy from nyl.cli.action.pipelines import run_selection
+lazy from nyl.cli.action.previews import run_preview
+lazy from nyl.cli.action.providers import cached_providers
+lazy from nyl.cli.main import run_command_line
+lazy from nyl.cli.shared.reviewed_runs import SeenLookup
+lazy from nyl.git.repository import Repository
 
 
 def run_command_step(inputs: ActionInputs, directory: Path, process: Surroundings) -> Exit:
@@ -64,8 +71,6 @@ def _wait_and_detect_missing_state(inputs: ActionInputs, process: Surroundings) 
     """If the input `wait-for-runs` is set, wait for the lease, and return whether the state was never initialized."""
     if not inputs.wait_for_runs:  # a time limit, such as `30m`, which `wait_if_newest` extends for the newest commit
         return False
-    from nyl.action.stages.newer_commits import wait_for_runs
-
     return wait_for_runs(inputs.environments[0], inputs.wait_for_runs, process, limit_if_newest=inputs.wait_if_newest)
 
 
@@ -73,8 +78,6 @@ def _run_and_publish(
     inputs: ActionInputs, files: ReportFiles, process: Surroundings, *, is_new_environment: bool
 ) -> Exit:
     if inputs.command is Command.PREVIEW:
-        from nyl.cli.action.previews import run_preview
-
         return run_preview(inputs, files, lambda completed: run_with_reports(completed, files, process), process)
     try:
         is_superseded = _is_superseded(inputs, process)
@@ -88,10 +91,9 @@ def _run_and_publish(
     # A merge that adds an environment gets an empty plan for it instead of an error, so that later stages can start.
     # This applies to no other command, because only `plan` accepts both `wait-for-runs` and `skip-superseded`.
     if is_new_environment and inputs.skip_superseded:
-        from nyl.action.plans.skipped_plans import skipped_plan
-
+        empty_plan = skipped_plan(inputs.environments[0], process)
         # If this is None, as when an earlier merge added the environment, the real plan reports the missing state.
-        if (empty_plan := skipped_plan(inputs.environments[0], process)) is not None:
+        if empty_plan is not None:
             exit_code = emit(empty_plan, Form.TEXT, files.targets, environ=process.environ)
             return publish(inputs, files, exit_code, process)
     if inputs.command is Command.RECONCILE and inputs.require_review is None:
@@ -101,8 +103,6 @@ def _run_and_publish(
 
 def _reconcile_seen_losses(inputs: ActionInputs, files: ReportFiles, process: Surroundings) -> Exit:
     """Run and publish a reconcile that loses only the data that a person has seen in a plan."""
-    from nyl.cli.action.loss_review import LossReview
-
     review = LossReview(inputs, process)
     exit_code = run_with_reports(inputs, files, process, review.seen_plans)
     return publish(replace(inputs, objections=review.objections), files, exit_code, process)
@@ -122,8 +122,6 @@ def _is_superseded(inputs: ActionInputs, process: Surroundings) -> bool:
     # A plan changes nothing, so it always starts. `publish` looks for a newer commit afterwards.
     if not (inputs.skip_superseded and inputs.command is Command.RECONCILE):
         return False
-    from nyl.action.stages.newer_commits import moved_branch_reason
-
     try:
         return moved_branch_reason(inputs, process) is not None
     except NylError as error:
@@ -145,8 +143,6 @@ def run_with_reports(
 
 def run_nyl(arguments: tuple[str, ...], step: StepContext | None = None) -> Exit:
     """Run a nested command, such as `("plan", "--environment=dev")`, in this process."""
-    from nyl.cli.main import run_command_line
-
     return Exit(run_command_line(arguments, step))
 
 
@@ -159,16 +155,12 @@ def final_exit_code(inputs: ActionInputs, files: ReportFiles, published_exit_cod
 
 
 def _annotate_failure(inputs: ActionInputs, files: ReportFiles, exit_code: Exit) -> None:
-    from nyl.action.results.failures import unexplained_failure
-
     if text := unexplained_failure(inputs.command.value, files.document(), exit_code):
         write_out(f"{workflow_command('error', text, title='nyl')}\n")
 
 
 def _plan_stages(inputs: ActionInputs, directory: Path, process: Surroundings) -> Exit:
     """Plan several stages before the first one starts. `plan_stages` publishes a report for each environment."""
-    from nyl.cli.action.early_plans import plan_stages
-
     export_token(inputs)
     with provider_cache(inputs, process):
         plan_stages(inputs, directory, process)
@@ -177,8 +169,6 @@ def _plan_stages(inputs: ActionInputs, directory: Path, process: Surroundings) -
 
 def _select_pipelines(inputs: ActionInputs) -> Exit:
     """Choose which of the `github.pipelines` in nyl.toml this workflow run deploys, and set the step's outputs."""
-    from nyl.cli.action.pipelines import run_selection
-
     export_token(inputs)
     # Take a new snapshot, because a unit's `spec.fingerprint` command may need the exported token.
     run_selection(inputs, surroundings())
@@ -189,8 +179,6 @@ def provider_cache(inputs: ActionInputs, process: Surroundings) -> AbstractConte
     """Use the Terraform providers in GitHub's cache within the block, if the input `cache-providers` is set."""
     if not inputs.cache_providers:
         return nullcontext()
-    from nyl.cli.action.providers import cached_providers
-
     return cached_providers(process)
 
 
@@ -220,8 +208,6 @@ def workflow_actor(environ: Mapping[str, str]) -> str | None:
 
 
 def _has_git_identity(process: Surroundings) -> bool:
-    from nyl.git.repository import Repository
-
     try:
         return Repository.discover(Path.cwd(), process.environ, process.clock).identity() is not None
     except NylError:

@@ -24,6 +24,10 @@ from nyl.engine.rules.plans.approvals import COPIED_DIGESTS
 from nyl.git.remote.mirror_credentials import is_dependabot_run
 from nyl.github.context import ActionsContext, PullRequest
 from nyl.project.github_settings import GitHubSettings
+lazy from nyl.action.stages.newer_commits import check_branch
+lazy from nyl.action.stages.step_checks import check_earlier_stages, check_skipped_and_required
+lazy from nyl.cli.action.pauses import reapplied_commit, with_consents
+lazy from nyl.cli.action.review import with_review
 
 
 def check_and_complete(inputs: ActionInputs, directory: Path, process: Surroundings) -> ActionInputs:
@@ -34,14 +38,10 @@ def check_and_complete(inputs: ActionInputs, directory: Path, process: Surroundi
     if inputs.command in (Command.PLAN, Command.VERIFY):
         inputs = _tolerate_withheld_variables(inputs, process)
     if inputs.require_review:
-        from nyl.cli.action.review import with_review
-
         # If a reviewer approved the run, `with_review` sets `is_reviewed`. Unless that review covers everything, the
         # reconcile may destroy only what a person has seen, as in a plan comment. `shown.json` lists those changes.
         inputs = with_review(inputs, directory / "shown.json", process)
     if inputs.command is Command.RECONCILE:
-        from nyl.cli.action.pauses import with_consents
-
         # The reconcile stops at a rollback's pause or an unmerged hotfix, unless a person has approved that.
         inputs = with_consents(inputs, process)
     # A reviewer's approval also covers the plan file. Copy its digests last, because `with_review` treats the digests
@@ -54,19 +54,13 @@ def check_and_complete(inputs: ActionInputs, directory: Path, process: Surroundi
 def _check_stages(inputs: ActionInputs, process: Surroundings) -> None:
     """Raise NYL-ACTION-INPUT if the step would deploy from the wrong branch or out of order."""
     if unit := inputs.require_stages_for:  # `*` means all units
-        from nyl.action.stages.step_checks import check_earlier_stages
-        from nyl.cli.action.pauses import reapplied_commit
-
         # If the unit only runs again from an already deployed rollback or hotfix, there is no new change to check.
-        if unit == "*" or reapplied_commit(inputs, unit, process) is None:
+        is_new_change = unit == "*" or reapplied_commit(inputs, unit, process) is None
+        if is_new_change:
             check_earlier_stages(inputs.environments[0], unit, process)
     if inputs.skip_superseded:
-        from nyl.action.stages.newer_commits import check_branch
-
         check_branch(inputs, process)  # Fails if the job's branch no longer deploys the environment.
     if inputs.skip_environments or inputs.require_environment:
-        from nyl.action.stages.step_checks import check_skipped_and_required
-
         check_skipped_and_required(inputs, process)
 
 

@@ -1,7 +1,6 @@
 """The `nyl diff-tree` command."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 import click
 
@@ -9,10 +8,14 @@ from nyl.cli.lazy import examples
 from nyl.cli.shared.options import output_option, report_option, single_option
 from nyl.cli.shared.sectioned_command import SectionedCommand
 from nyl.cli.shared.tree_options import TreeChoice, tree_options
-
-if TYPE_CHECKING:
-    from nyl.core.exits import Exit
-    from nyl.report.report_files import Target
+lazy from nyl.cli.shared.invocation import run_leased
+lazy from nyl.cli.shared.output import Form
+lazy from nyl.cli.shared.view import View
+lazy from nyl.core.exits import Exit
+lazy from nyl.engine.trees.requests import Against, DiffTreeRequest
+lazy from nyl.engine.trees.tree_diffs import DIFF, diff_tree
+lazy from nyl.report.report_files import Target, TargetForm
+lazy from nyl.report.trees import difference_text, statistics_text
 
 
 @click.command(
@@ -49,14 +52,6 @@ def command(
     """
     if source_ref is not None and against != "source":
         raise click.UsageError("--source-ref requires --against source.")
-    from nyl.cli.shared.invocation import run_leased
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
-    from nyl.engine.trees.requests import Against, DiffTreeRequest
-    from nyl.engine.trees.tree_diffs import DIFF, diff_tree
-    from nyl.report.report_files import TargetForm
-    from nyl.report.trees import difference_text, statistics_text
-
     has_markdown = any(target.form in (TargetForm.MARKDOWN, TargetForm.SUMMARY) for target in targets)
     request = DiffTreeRequest(tree.target, tree.options, Against(against), source_ref, detailed_exitcode, has_markdown)
     view = View(Form(output), targets, as_text=statistics_text if stats else difference_text)

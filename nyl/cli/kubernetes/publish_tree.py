@@ -1,18 +1,22 @@
 """The `nyl publish-tree` command."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 import click
 
 from nyl.cli.lazy import examples
 from nyl.cli.shared.options import author_option, output_option, report_option
 from nyl.cli.shared.tree_options import no_cache_option, refresh_option, target_option
-
-if TYPE_CHECKING:
-    from nyl.core.exits import Exit
-    from nyl.git.config import Identity
-    from nyl.report.report_files import Target
+lazy from nyl.cli.shared.invocation import run_leased
+lazy from nyl.cli.shared.output import Form
+lazy from nyl.cli.shared.view import View
+lazy from nyl.core.exits import Exit
+lazy from nyl.engine.trees.commands import PUBLISH, publish_tree
+lazy from nyl.engine.trees.requests import PublishTreeRequest
+lazy from nyl.git.config import Identity
+lazy from nyl.kubernetes.declared.session import RenderOptions
+lazy from nyl.report.report_files import Target
+lazy from nyl.report.trees import update_text
 
 
 @click.command("publish-tree", epilog=examples("nyl publish-tree --target staging"))
@@ -37,14 +41,6 @@ def command(
     Requires a clean working tree, except for carry files. Does not publish if the manifests are unchanged or another
     writer updates the branch concurrently.
     """
-    from nyl.cli.shared.invocation import run_leased
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
-    from nyl.engine.trees.commands import PUBLISH, publish_tree
-    from nyl.engine.trees.requests import PublishTreeRequest
-    from nyl.kubernetes.declared.session import RenderOptions
-    from nyl.report.trees import update_text
-
     options = RenderOptions(refresh=refresh, no_cache=no_cache)
     request = PublishTreeRequest(target, options, force, author)
     view = View(Form(output), targets, as_text=update_text)

@@ -1,7 +1,7 @@
 """The `nyl render` command."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -9,10 +9,10 @@ from nyl.cli.lazy import examples
 from nyl.cli.shared.options import output_option, report_option
 from nyl.cli.shared.sectioned_command import SectionedCommand
 from nyl.cli.shared.tree_options import release_options, release_request, text_view
-
-if TYPE_CHECKING:
-    from nyl.core.exits import Exit
-    from nyl.report.report_files import Target
+lazy from nyl.cli.shared.invocation import run_leased
+lazy from nyl.core.exits import Exit
+lazy from nyl.engine.trees.releases import RENDER, render
+lazy from nyl.report.report_files import Target
 
 
 @click.command(
@@ -30,7 +30,4 @@ def command(output: str, targets: Sequence[Target], **options: Any) -> Exit:
     empty and inputs use their defaults. FILE may also contain manifests or charts without a Release.
     """
     request = release_request(**options)
-    from nyl.cli.shared.invocation import run_leased
-    from nyl.engine.trees.releases import RENDER, render
-
     return run_leased(lambda workspace: render(workspace, request), text_view(output, targets), RENDER)

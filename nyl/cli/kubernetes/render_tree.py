@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -10,10 +9,14 @@ from nyl.cli.lazy import examples
 from nyl.cli.shared.options import output_option, report_option, single_option
 from nyl.cli.shared.sectioned_command import SectionedCommand
 from nyl.cli.shared.tree_options import TreeChoice, tree_options
-
-if TYPE_CHECKING:
-    from nyl.core.exits import Exit
-    from nyl.report.report_files import Target
+lazy from nyl.cli.shared.invocation import run_leased
+lazy from nyl.cli.shared.output import Form
+lazy from nyl.cli.shared.view import View
+lazy from nyl.core.exits import Exit
+lazy from nyl.engine.trees.commands import RENDER, render_tree
+lazy from nyl.engine.trees.requests import RenderTreeRequest
+lazy from nyl.report.report_files import Target
+lazy from nyl.report.trees import update_text
 
 
 @click.command(
@@ -38,13 +41,6 @@ def command(
 
     Writes only changed files that the target owns. If files were edited outside nyl, lists them and fails.
     """
-    from nyl.cli.shared.invocation import run_leased
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
-    from nyl.engine.trees.commands import RENDER, render_tree
-    from nyl.engine.trees.requests import RenderTreeRequest
-    from nyl.report.trees import update_text
-
     request = RenderTreeRequest(tree.target, tree.options, output_dir, check_only, force)
     view = View(Form(output), targets, as_text=update_text)
     return run_leased(lambda workspace: render_tree(workspace, request), view, RENDER)

@@ -1,15 +1,16 @@
 """The `nyl vendor` command."""
 
-from typing import TYPE_CHECKING
-
 import click
 
 from nyl.cli.lazy import examples
 from nyl.cli.shared.options import output_option
-
-if TYPE_CHECKING:
-    from nyl.core.exits import Exit
-    from nyl.engine.model.results import Report
+lazy from nyl.cli.shared.invocation import run_leased
+lazy from nyl.cli.shared.output import Form
+lazy from nyl.cli.shared.view import View
+lazy from nyl.core.exits import Exit
+lazy from nyl.engine.model.results import Report
+lazy from nyl.engine.trees.vendor import OPERATION, VendorRequest, vendor
+lazy from nyl.kubernetes.sources.downloads import title_of
 
 
 @click.command("vendor", epilog=examples("nyl vendor --prune"))
@@ -24,11 +25,6 @@ def command(check_only: bool, prune: bool, refresh: bool, output: str) -> Exit:
 
     Set the directory under [vendor] in nyl.toml. Files that are already vendored are reused.
     """
-    from nyl.cli.shared.invocation import run_leased
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
-    from nyl.engine.trees.vendor import OPERATION, VendorRequest, vendor
-
     if check_only and refresh:
         raise click.UsageError("--check cannot be combined with --refresh.")
     request = VendorRequest(check_only, prune, refresh)
@@ -37,9 +33,6 @@ def command(check_only: bool, prune: bool, refresh: bool, output: str) -> Exit:
 
 
 def _text(report: Report) -> str:
-    from nyl.core.exits import Exit
-    from nyl.kubernetes.sources.downloads import title_of
-
     if report.exit is Exit.ERROR or "captured" not in report.details:
         return ""
     lines = [f"{what:8}{title_of(key)}\n" for what in ("added", "changed", "removed") for key in report.details[what]]

@@ -1,7 +1,6 @@
 """The `nyl attest` command."""
 
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 import click
 
@@ -18,11 +17,17 @@ from nyl.cli.shared.options import (
 )
 from nyl.cli.shared.run_options import approver_options
 from nyl.cli.shared.sectioned_command import SectionedCommand
-
-if TYPE_CHECKING:
-    from nyl.core.exits import Exit
-    from nyl.git.config import Identity
-    from nyl.report.report_files import Target
+lazy from nyl.action.github_run import on_trusted_checkout, reviewer_lookup
+lazy from nyl.cli.shared.invocation import run_leased
+lazy from nyl.cli.shared.output import Form
+lazy from nyl.cli.shared.view import View
+lazy from nyl.core.exits import Exit
+lazy from nyl.engine.model.requests import ApprovalChoice
+lazy from nyl.engine.promotion.attest import AttestRequest, attest
+lazy from nyl.engine.run.state_operations import StateOperation
+lazy from nyl.git.config import Identity
+lazy from nyl.report.report_files import Target
+lazy from nyl.state.model.attestations import AttestationResult
 
 
 @click.command(
@@ -78,15 +83,6 @@ def command(
     A pass counts until the unit, or any of the environment's units, runs again. A fail blocks promotions until that
     name passes. Exits 0 for both.
     """
-    from nyl.action.github_run import on_trusted_checkout, reviewer_lookup
-    from nyl.cli.shared.invocation import run_leased
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
-    from nyl.engine.model.requests import ApprovalChoice
-    from nyl.engine.promotion.attest import AttestRequest, attest
-    from nyl.engine.run.state_operations import StateOperation
-    from nyl.state.model.attestations import AttestationResult
-
     operation = StateOperation("attest", environment, author, wait_lease)
     attester = ApprovalChoice(by=approved_by, source=approval_source)
     request = AttestRequest(name, AttestationResult(result), unit, reason, url, expect_revision, attester)

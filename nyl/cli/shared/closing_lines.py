@@ -14,6 +14,10 @@ from nyl.core.streams import stdout_is_a_terminal, write_err
 from nyl.engine.model.results import Report, ReportKind
 from nyl.report.progress import ProgressMode
 from nyl.report.terminal import formatting_for, one_line
+lazy from nyl.report.operations import recovery_sentences
+lazy from nyl.report.quiet import without_redundant_warnings
+lazy from nyl.report.summaries import result_summary
+lazy from nyl.report.terminal_layout import rollbacks_text, terminal_rollbacks
 
 UNIT_RESULT_KINDS = (ReportKind.RECONCILE, ReportKind.TEARDOWN, ReportKind.VERIFY)
 
@@ -26,9 +30,6 @@ def has_failed_deployment(report: Report) -> bool:
 def print_summary(report: Report, kind: ReportKind, view: View, environ: Mapping[str, str]) -> None:
     """Print the text that follows the diagnostics: the commands that roll back a failed deployment, and a summary."""
     if view.is_interactive and view.summary is not None:
-        from nyl.report.quiet import without_redundant_warnings
-        from nyl.report.terminal_layout import terminal_rollbacks
-
         with formatting_for(sys.stdout, environ), suppress(NylError):  # `emit` has reported a closed terminal
             if rollbacks := terminal_rollbacks(report):
                 view.write(f"\n{rollbacks}")
@@ -55,8 +56,6 @@ def _log_closing_lines(report: Report, kind: ReportKind, view: View, environ: Ma
 
 
 def _log_summary(report: Report) -> None:
-    from nyl.report.summaries import result_summary
-
     if summary := result_summary(report, with_advice=False):
         write_err(f"\n{summary}")
 
@@ -65,8 +64,6 @@ def _log_recovery(report: Report) -> None:
     """Explain the output of a piped `nyl recover` in sentences. On a terminal, the report already has them."""
     if stdout_is_a_terminal():
         return
-    from nyl.report.operations import recovery_sentences
-
     for sentence in recovery_sentences(report):
         write_err(f"{one_line(sentence)}\n")
 
@@ -74,7 +71,5 @@ def _log_recovery(report: Report) -> None:
 def _log_rollback_commands(report: Report) -> None:
     if not has_failed_deployment(report):
         return
-    from nyl.report.terminal_layout import rollbacks_text
-
     if text := rollbacks_text(report):
         write_err(f"\n{text}")

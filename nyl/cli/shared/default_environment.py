@@ -2,20 +2,20 @@
 
 import click
 
+lazy from nyl.action.github_run import require_trusted_checkout
+lazy from nyl.core.codes import Code
+lazy from nyl.core.diagnostics import NylError
+lazy from nyl.core.streams import kept_stdout
+lazy from nyl.core.system import surroundings
+lazy from nyl.core.text import enumerated
+lazy from nyl.engine.prepare.repository.workspace import Workspace
+
 
 def only_environment(options: str = "-e ENV", *, check_checkout: bool = False) -> str:
     """Return the project's only environment, or raise a usage error that suggests `options`.
 
     With `check_checkout`, reject an untrusted GitHub Actions checkout before loading the project.
     """
-    from nyl.action.github_run import require_trusted_checkout
-    from nyl.core.codes import Code
-    from nyl.core.diagnostics import NylError
-    from nyl.core.streams import kept_stdout
-    from nyl.core.system import surroundings
-    from nyl.core.text import enumerated
-    from nyl.engine.prepare.repository.workspace import Workspace
-
     usage = f"Select an environment with {options}."
     process = surroundings()
     try:

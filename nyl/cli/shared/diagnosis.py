@@ -7,12 +7,15 @@ import errno
 import os
 from collections.abc import Sequence
 from pathlib import Path
+lazy import tempfile
+lazy import traceback
 
 import click
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.sentences import Sentence, command
+lazy from nyl.cli.shared.usage import usage_diagnostic
 
 _USER_FIXABLE_ERRNOS = frozenset(
     {
@@ -34,8 +37,6 @@ def diagnose(error: BaseException, arguments: Sequence[str] = ()) -> tuple[Diagn
     if isinstance(error, NylError):
         return error.diagnostics
     if isinstance(error, click.ClickException):
-        from nyl.cli.shared.usage import usage_diagnostic
-
         return (usage_diagnostic(error, arguments),)
     if isinstance(error, click.Abort) and isinstance(error.__cause__, EOFError):
         return (_internal_error(error.__cause__),)  # click treats any EOFError as a closed prompt
@@ -47,8 +48,6 @@ def diagnose(error: BaseException, arguments: Sequence[str] = ()) -> tuple[Diagn
 
 
 def _internal_error(error: BaseException) -> Diagnostic:
-    import traceback
-
     text = "".join(traceback.format_exception(error))
     try:
         where = f"the traceback is in {_save_traceback(text)}"
@@ -68,8 +67,6 @@ def _internal_error(error: BaseException) -> Diagnostic:
 
 
 def _save_traceback(text: str) -> Path:
-    import tempfile
-
     descriptor, path = tempfile.mkstemp(prefix="nyl-traceback-", suffix=".txt")  # mode 0600
     with os.fdopen(descriptor, "w", encoding="utf-8", errors="backslashreplace") as file:
         file.write(text)

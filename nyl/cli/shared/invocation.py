@@ -16,7 +16,6 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from itertools import chain, count
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -47,9 +46,15 @@ from nyl.report.printed_warnings import PrintedWarnings
 from nyl.report.progress import Progress, progress_view, streams_output
 from nyl.report.report_files import Target
 from nyl.report.text import without_streamed_output
-
-if TYPE_CHECKING:
-    from nyl.engine.run.state_operations import StateOperation
+lazy from nyl.cli.shared.runner_masks import forwarding_masks
+lazy from nyl.engine.commands.incidents.advice import SafeAdvice
+lazy from nyl.engine.prepare.states.facts import with_facts
+lazy from nyl.engine.run.state_operations import StateOperation
+lazy from nyl.github.unit_groups import UnitGroups
+lazy from nyl.report.previews import preview_lines
+lazy from nyl.report.runner_values import event_without_secrets
+lazy from nyl.report.summaries import result_summary
+lazy from nyl.report.terminal_layout import terminal_chunks
 
 
 class Finished(Struct, frozen=True):
@@ -79,8 +84,6 @@ class _DiagnosticCollector(Struct):
 
     def __call__(self, event: Event) -> None:
         if not isinstance(event, UnitOutput) and (secrets := self.secrets()):
-            from nyl.report.runner_values import event_without_secrets
-
             event = event_without_secrets(event, secrets)
         if isinstance(event, Diagnostic):
             self.diagnostics.append(event)
@@ -258,15 +261,11 @@ def _forward_masks(view: View, environ: Mapping[str, str], progress: Progress) -
     """Pass the values that units mask on to the GitHub Actions runner, so that later steps mask them too."""
     if view.is_inert or "GITHUB_ACTIONS" not in environ:
         return nullcontext()
-    from nyl.cli.shared.runner_masks import forwarding_masks
-
     return forwarding_masks(environ, progress.send if isinstance(progress, PlainProgress) else None)
 
 
 def _unit_groups() -> Arrangement:
     """Return the layout that groups each unit's lines in a GitHub Actions log."""
-    from nyl.github.unit_groups import UnitGroups
-
     return UnitGroups()
 
 
@@ -275,8 +274,6 @@ def _with_commit_details(report: Report, workspace: Workspace, view: View) -> Re
     is_for_html_page = report.activity is not None
     if not (view.is_interactive or is_for_html_page or has_failed_deployment(report)):
         return report
-    from nyl.engine.prepare.states.facts import with_facts
-
     return with_facts(workspace, report)
 
 
@@ -301,8 +298,6 @@ def _with_adapted_fixes(
     # `overridden_states` has the environments that may run a rollback or a hotfix. `SafeAdvice` adds a caution to a
     # suggested reconcile that would undo one.
     if workspace is not None and workspace.overridden_states:
-        from nyl.engine.commands.incidents.advice import SafeAdvice
-
         advice = SafeAdvice(workspace)
         report = advice.report(report)
         received = advice.diagnostics(received)
@@ -316,9 +311,6 @@ def _with_result_layout(view: View, kind: ReportKind) -> View:
     """Set the default terminal layout and summary of a reconcile, teardown or verify, unless `view` has a summary."""
     if not view.is_interactive or view.summary is not None or kind not in UNIT_RESULT_KINDS:
         return view
-    from nyl.report.summaries import result_summary
-    from nyl.report.terminal_layout import terminal_chunks
-
     return replace(view, on_terminal=terminal_chunks, summary=partial(result_summary, local=works_locally()))
 
 
@@ -332,6 +324,4 @@ def _report_text(view: View, is_streamed: bool, report: Report) -> str | Iterabl
     is_about_previews = report.operation == PRUNE or any(section.preview for section in report.environments)
     if not is_about_previews:
         return text
-    from nyl.report.previews import preview_lines
-
     return chain(text, preview_lines(report))  # if `text` is a string, its characters are the chunks

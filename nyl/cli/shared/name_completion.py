@@ -4,16 +4,16 @@ from functools import partial
 
 import click
 
+lazy from nyl.core.diagnostics import NylError
+lazy from nyl.core.system import surroundings
+lazy from nyl.git.repository import Repository
+lazy from nyl.project.loading.names import UNIT, declared_names
+lazy from nyl.project.resources import UNITS
+lazy from nyl.units.registry import DriverRegistry
+
 
 def _complete(kind: str, _context: click.Context, _parameter: click.Parameter, incomplete: str) -> list[str]:
     """Return the declared names of one kind that start with `incomplete`. An error would garble the shell's prompt."""
-    from nyl.core.diagnostics import NylError
-    from nyl.core.system import surroundings
-    from nyl.git.repository import Repository
-    from nyl.project.loading.names import UNIT, declared_names
-    from nyl.project.resources import UNITS
-    from nyl.units.registry import DriverRegistry
-
     try:
         process = surroundings()
         repository = Repository.discover(process.cwd, process.environ, process.clock)

@@ -2,13 +2,12 @@
 
 from datetime import timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
-if TYPE_CHECKING:
-    from nyl.git.config import Identity
-    from nyl.report.report_files import Target
+lazy from nyl.core.clock import parse_duration
+lazy from nyl.git.config import Identity
+lazy from nyl.report.report_files import Target, TargetForm
 
 _SHORTEST_COMMIT_ID = 7
 
@@ -24,8 +23,6 @@ def text_value(text: str) -> str:
 
 def duration_value(text: str) -> timedelta:
     """Parse a duration such as `90s` or `1h30m`."""
-    from nyl.core.clock import parse_duration
-
     try:
         return parse_duration(text)
     except ValueError as error:
@@ -41,8 +38,6 @@ def commit_id_value(text: str) -> str:
 
 def author_value(text: str) -> Identity:
     """Parse `Name <email>`."""
-    from nyl.git.config import Identity
-
     try:
         return Identity.parse(text_value(text))
     except ValueError as error:
@@ -63,8 +58,6 @@ def labels_value(text: str) -> dict[str, str]:
 
 def target_value(text: str, html: bool = False) -> Target:
     """Parse `json:PATH`, `markdown:PATH` or `summary:PATH`, and with `html` also `html:PATH`."""
-    from nyl.report.report_files import Target, TargetForm
-
     form, _, path = text.partition(":")
     if form == TargetForm.HTML and not html:
         raise click.BadParameter("html:PATH is supported only by `nyl status`; use json, markdown or summary here.")

@@ -19,6 +19,7 @@ from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.report.documents import json_text, report_document
 from nyl.report.listings import listing_text, plain_data
 from nyl.report.terminal import lines
+lazy from nyl.core.yaml.io import dump
 
 
 def show[ResultT](
@@ -80,8 +81,6 @@ def print_value(operation: str, output: str, find: Callable[[Workspace], Any]) -
 
 def print_documents(operation: str, output: str, find: Callable[[Workspace], Mapping[str, Any]]) -> Exit:
     """Print stored documents as YAML or JSON."""
-    from nyl.core.yaml.io import dump
-
     as_json = output == Form.JSON
     return _print_text(operation, Form.JSON if as_json else Form.TEXT, find, json_text if as_json else dump)
 

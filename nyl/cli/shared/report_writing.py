@@ -16,6 +16,13 @@ from nyl.engine.model.results import PRUNE, Report
 from nyl.report.documents import json_chunks, report_document
 from nyl.report.findings import with_worded_messages
 from nyl.report.report_files import Target, TargetForm, section_file
+lazy from nyl.action.report_context import markdown_context
+lazy from nyl.report.html.page import html_text
+lazy from nyl.report.markdown.budget import SUMMARY_LIMIT
+lazy from nyl.report.markdown.comment import comment_text, markdown_text
+lazy from nyl.report.markdown.workflow_hints import with_commands_as_workflows
+lazy from nyl.report.quiet import without_redundant_warnings
+lazy from nyl.report.runner_values import without_runner_values
 
 _PLAN_STAGES = "NYL_ACTION_PLAN_STAGES"
 """Set if the Action plans several environments in advance. Each is reviewed and applied from its own report files."""
@@ -47,8 +54,6 @@ class ReportFileWriter(Struct, frozen=True):
         return replace(report, diagnostics=(*report.diagnostics, *unwritable))
 
     def _write_target(self, report: Report, target: Target) -> Report:
-        from nyl.report.runner_values import without_runner_values
-
         environ = self.environ
         is_json = target.form is TargetForm.JSON
         is_in_action = ACTION_COMMAND in environ
@@ -85,18 +90,11 @@ def comment_in(environ: Mapping[str, str], report: Report) -> str:
 
     If GitHub's event file is unreadable, the links are omitted. The operation reports that error if it needs the file.
     """
-    from nyl.action.report_context import markdown_context
-    from nyl.report.markdown.comment import comment_text
-
     return comment_text(report, markdown_context(environ))
 
 
 def summary_in(environ: Mapping[str, str], report: Report) -> str:
     """Render a job summary, which has a higher size limit than a comment."""
-    from nyl.action.report_context import markdown_context
-    from nyl.report.markdown.budget import SUMMARY_LIMIT
-    from nyl.report.markdown.comment import markdown_text
-
     return markdown_text(report, markdown_context(environ), SUMMARY_LIMIT)
 
 
@@ -104,8 +102,6 @@ def with_adapted_diagnostics(report: Report, environ: Mapping[str, str], *, is_q
     """Drop and merge repetitive warnings if `is_quiet`. In nyl's GitHub Action, make the fixes suggest workflows."""
     # Warnings are merged by the commands in their fixes, so this must run before workflows replace those commands.
     if is_quiet:
-        from nyl.report.quiet import without_redundant_warnings
-
         report = without_redundant_warnings(report)
     return with_workflow_fixes(report, environ) if ACTION_COMMAND in environ else report
 
@@ -117,9 +113,6 @@ def with_workflow_fixes(report: Report, environ: Mapping[str, str]) -> Report:
     """
     if not report.all_diagnostics:
         return report
-    from nyl.action.report_context import markdown_context
-    from nyl.report.markdown.workflow_hints import with_commands_as_workflows
-
     # `with_commands_as_workflows` rewrites the whole report. Take only its diagnostics.
     rewritten = with_commands_as_workflows(report, markdown_context(environ))
     pairs = zip(report.environments, rewritten.environments, strict=True)
@@ -140,8 +133,6 @@ def _target_chunks(report: Report, form: TargetForm, environ: Mapping[str, str])
     if form is TargetForm.JSON:
         return json_chunks(report_document(report))
     if form is TargetForm.HTML:
-        from nyl.report.html.page import html_text
-
         # After `nyl status --local`, the commands that the page suggests need --local too.
         return [html_text(report, local_fix) if report.activity and report.activity.local else html_text(report)]
     if form is TargetForm.SUMMARY:

@@ -6,6 +6,8 @@ from contextlib import contextmanager
 
 from nyl.core.mask_commands import requested_masks
 from nyl.core.streams import write_err
+lazy from nyl.core.secret_forms import SHORTEST_RUNNER_VALUE, hidden_in_display, secret_texts
+lazy from nyl.github.actions import workflow_command
 
 
 @contextmanager
@@ -32,9 +34,6 @@ def mask_commands(values: Sequence[str], names: Collection[str]) -> list[str]:
 
     The runner drops a job output that contains a masked text, so masking `true` or `]` would stop a deployment.
     """
-    from nyl.core.secret_forms import SHORTEST_RUNNER_VALUE, hidden_in_display, secret_texts
-    from nyl.github.actions import workflow_command
-
     texts = sorted(hidden_in_display(secret_texts(values, names), values))
     return [workflow_command("add-mask", text) for text in texts if len(text) >= SHORTEST_RUNNER_VALUE]
 

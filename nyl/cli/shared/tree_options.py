@@ -3,20 +3,21 @@
 from collections.abc import Callable, Sequence
 from functools import wraps
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 from msgspec import Struct
 
 from nyl.cli.shared.name_completion import target_names
 from nyl.cli.shared.options import single_option, with_options
-
-if TYPE_CHECKING:
-    from nyl.cli.shared.view import View
-    from nyl.engine.model.results import Report
-    from nyl.engine.trees.requests import ReleaseRequest
-    from nyl.kubernetes.declared.session import RenderOptions
-    from nyl.report.report_files import Target
+lazy from nyl.cli.shared.output import Form
+lazy from nyl.cli.shared.view import View
+lazy from nyl.core.streams import print_utf8, stdout_is_a_terminal
+lazy from nyl.engine.model.results import Report
+lazy from nyl.engine.trees.requests import ReleaseRequest
+lazy from nyl.kubernetes.declared.session import RenderOptions
+lazy from nyl.report.report_files import Target
+lazy from nyl.report.terminal import lines
 
 _RELEASE = (
     click.argument("file", type=click.Path(path_type=Path), metavar="FILE"),
@@ -69,8 +70,6 @@ class TreeChoice(Struct, frozen=True):
     @property
     def options(self) -> RenderOptions:
         """The render options."""
-        from nyl.kubernetes.declared.session import RenderOptions
-
         return RenderOptions(self.offline, self.refresh, self.no_cache)
 
 
@@ -118,19 +117,12 @@ def release_request(
         raise click.UsageError("--application-group requires --target.")
     if group is not None and defaults_only:
         raise click.UsageError("--application-group cannot be combined with --defaults-only.")
-    from nyl.engine.trees.requests import ReleaseRequest
-    from nyl.kubernetes.declared.session import RenderOptions
-
     options = RenderOptions(offline=offline)
     return ReleaseRequest(file, target, options, inputs, inputs_file, group, defaults_only, kinds, context)
 
 
 def text_view(output: str, targets: Sequence[Target]) -> View:
     """Return a view that prints `details.text`, escaping control characters on a terminal only."""
-    from nyl.cli.shared.output import Form
-    from nyl.cli.shared.view import View
-    from nyl.core.streams import print_utf8, stdout_is_a_terminal
-    from nyl.report.terminal import lines
 
     def text(report: Report) -> str:
         content = str(report.details.get("text", ""))

@@ -6,14 +6,12 @@
 
 import threading
 from collections.abc import Callable, Collection, Generator, Mapping, Set
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from concurrent.futures import Future, ThreadPoolExecutor
+lazy from graphlib import TopologicalSorter
+lazy from queue import SimpleQueue
 
 from nyl.core.process.cancellation import CancellationToken
-
-if TYPE_CHECKING:
-    from concurrent.futures import Future, ThreadPoolExecutor
-    from queue import SimpleQueue
-
 
 type Job[T] = Generator[None, Any, T]
 """A generator that `WorkerPool.run` drives. Each `yield` waits for one of the job's tasks, and receives its Future."""
@@ -118,8 +116,6 @@ class WorkerPool:
         """
         if not names:
             return {}
-        from graphlib import TopologicalSorter
-
         known = set(names)
         sorter = TopologicalSorter({name: needs[name] & known if needs else () for name in known})
         sorter.prepare()
@@ -143,9 +139,6 @@ class WorkerPool:
 
     def _submit[T](self, work: Callable[[], T]) -> Future[T]:
         if self._threads is None:
-            from concurrent.futures import ThreadPoolExecutor
-            from queue import SimpleQueue
-
             self._threads = ThreadPoolExecutor(self._size, thread_name_prefix="nyl-slot")
             self._finished_tasks = SimpleQueue()
         task = self._threads.submit(work)

@@ -30,6 +30,8 @@ from nyl.core.text import text_problem
 from nyl.core.yaml.errors import YamlError
 from nyl.core.yaml.limits import DEPTH_LIMIT
 from nyl.core.yaml.scalars import ScalarRefused, ScalarRules, StrictRules, loses_spelling
+lazy from nyl.core.yaml.spans import join_surrogates
+lazy from nyl.core.yaml.syntax_fixes import find_stray_text, syntax_fix
 
 _MAX_ALIAS_BYTES = 16 * 1024 * 1024
 # libyaml reports `!!str` as `tag:yaml.org,2002:str`. Any tag that these three sets lack, such as `!Ref`, is unknown.
@@ -88,8 +90,6 @@ class Reader:
         try:
             yield from self._documents(yaml.CBaseLoader(text))
         except yaml.MarkedYAMLError as error:
-            from nyl.core.yaml.syntax_fixes import find_stray_text, syntax_fix
-
             mark = error.problem_mark or error.context_mark
             start = _marked_line(error.context_mark or mark)
             # If a Git conflict marker or a no-break space caused the error, report that instead of libyaml's message.
@@ -109,8 +109,6 @@ class Reader:
             self._reject(problem.reason, problem.line, "save the file as UTF-8", malformed=True)
         text = data.decode("utf-8-sig")
         if "\\u" in text:  # JSON escapes an emoji as a surrogate pair, which libyaml rejects
-            from nyl.core.yaml.spans import join_surrogates
-
             text = join_surrogates(text.replace("\r\n", "\n"))
         return text.encode()
 

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from msgspec import Struct
+lazy import yaml
 
 PLACEHOLDER = "\ufdd0"
 """A Unicode noncharacter that marks where a template's `{{ value }}` is inserted later."""
@@ -111,8 +112,6 @@ def _decode_surrogate_pair(escape: re.Match[str]) -> str:
 
 
 def _is_valid(text: str) -> bool:
-    import yaml
-
     try:
         return all(yaml.scan(text, Loader=yaml.CBaseLoader))  # `all` only drives the scanner; every token is true
     except yaml.YAMLError:

@@ -29,6 +29,8 @@ from nyl.engine.run.survey import Survey
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, Work
 from nyl.units.driver import Capability, ReceiptFacts
 from nyl.units.outcomes import Failed, FailureCategory, PlanOutcome
+lazy from nyl.engine.execution.drivers.new_claims import ClaimFinder
+lazy from nyl.units.execution import plan_teardown
 
 if TYPE_CHECKING:  # an empty plan does not import these
     from nyl.engine.execution.drivers.executor import UnitExecutor
@@ -144,14 +146,10 @@ def _plannable_teardown(loaded: RecordedUnit | NylError, deletions: Deletions) -
     receipt = deletions.ledger.facts_of(unit.name)
 
     def run_plan(context: UnitContext) -> PlanOutcome:
-        from nyl.units.execution import plan_teardown
-
         resolved = unit.resolved(document.unit.environment, document.resolved_spec)
         return plan_teardown(unit.driver, resolved, context, receipt)
 
     def request_claims(executor: UnitExecutor) -> None:
-        from nyl.engine.execution.drivers.new_claims import ClaimFinder
-
         commit = deletions.removals.facts.source_commit
         # A new unit may be `cache` under another name, so `ClaimFinder` asks its driver which resources it would use.
         executor.claims.plan_teardown(document, deletions.ledger, commit, ClaimFinder(executor, commit))

@@ -10,6 +10,7 @@ from nyl.engine.prepare.states.states import States
 from nyl.engine.prepare.states.undeclared_states import undeclared_locations, undeclared_warnings
 from nyl.engine.prepare.units.units import analyzes_sources
 from nyl.project.resources import StateLocation
+lazy from nyl.engine.discovery.missing_units import missing_unit_warnings
 
 
 def removed_environment_warnings(states: States, deployed: Iterable[str]) -> Iterator[Diagnostic]:
@@ -33,8 +34,6 @@ def undeclared_root_warnings(invocation: Invocation, request: PlanRequest) -> It
     # Only a driver that analyzes its source, such as Terraform's, finds root modules. Other projects skip the import.
     if not analyzes_sources(units, workspace.driver_of):
         return
-    from nyl.engine.discovery.missing_units import missing_unit_warnings
-
     proposed_or_head = proposal.commit if proposal else workspace.head
     commit = invocation.snapshot_commit or proposed_or_head  # With --worktree, a commit of the working tree is planned.
     if commit:

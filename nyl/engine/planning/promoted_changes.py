@@ -52,6 +52,7 @@ from nyl.project.units import UnitAddress
 from nyl.state.model.documents import ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.errors import NotInitialized
+lazy from nyl.units.publication.rendering import differing_objects, render_tree
 
 _MAX_NAMED = 10
 _PLACEHOLDER = "unknown"
@@ -239,8 +240,6 @@ class UnitChanges:
 
     def _manifest_edits(self, old: PreparedEnvironment, new: PreparedEnvironment, name: str) -> set[str]:
         """Return the changed fields of a publication's objects. Raises NylError."""
-        from nyl.units.publication.rendering import differing_objects, render_tree
-
         snapshot = None
         with suppress(NotInitialized):
             snapshot = self._invocation.states.store(new.environment).read(cached=True)

@@ -28,6 +28,7 @@ from nyl.engine.rules.resources.attempts import for_teardown
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.project.units import UnitAddress
 from nyl.state.model.documents import DesiredUnit
+lazy from nyl.units.publication.copies import check_same_place
 
 
 class Corrections(Struct, frozen=True):
@@ -141,8 +142,6 @@ def _corrected(
         if dropped:
             raise NylError(Code.RESOURCE_CHANGED, f"It does not claim {enumerated(dropped)}.", "restore `spec.claims`")
     if unit.traits.publishes_manifests and prepared.rendered.source_project:
-        from nyl.units.publication.copies import check_same_place
-
         check_same_place(recorded.spec, prepared.rendered.source_project.project)
     resolved = substitute(spec, {reference.pointer: resolver.resolve(reference) for reference in unit.references})
     # A driver may add further inputs to the spec. `completer` always computes them, so it does not return None.

@@ -51,6 +51,7 @@ from nyl.state.init import InitRequest
 from nyl.state.leasing.session import Session
 from nyl.state.model.documents import PreviewRecord, TeardownRequested
 from nyl.state.model.snapshot import StateSnapshot
+lazy from nyl.units.publication.copies import check_same_place
 
 
 def deploy_preview(
@@ -325,8 +326,6 @@ def _check_publication_unmoved(snapshot: StateSnapshot, project: Project) -> Non
     for documents in (snapshot.desired, *(run.desired for run in snapshot.runs.values())):
         for document in documents.values():
             if traits_of(document.unit).publishes_manifests and document.unit.uid:
-                from nyl.units.publication.copies import check_same_place  # keeps start-up fast
-
                 check_same_place(document.spec, project)
 
 

@@ -5,7 +5,6 @@ shows the previous deployment. The receipt of `db` and the run's `record`, which
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from nyl.core.clock import Instant
 from nyl.engine.rules.recovery.dead_run_entries import has_later_receipt, sort_runs
@@ -13,9 +12,7 @@ from nyl.state.model.coordination import LeaseState, RunRecord
 from nyl.state.model.lease import assess_lease, is_live, needs_import, unrecorded_breaks
 from nyl.state.model.snapshot import RunRef, StateSnapshot
 from nyl.state.store import StateStore
-
-if TYPE_CHECKING:
-    from nyl.state.leasing.session import Session
+lazy from nyl.state.leasing.session import Session
 
 
 def importable_runs(snapshot: StateSnapshot, now: Instant) -> dict[str, RunRef]:

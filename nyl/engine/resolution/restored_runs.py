@@ -10,8 +10,6 @@ the clone and to a file. When that copy is pushed later, there are two cases:
 A `RunRef` has facts about the run (`record`), each unit's start record (`desired`), and the results (`checkpoints`).
 """
 
-from typing import TYPE_CHECKING
-
 from nyl.core.clock import attempts
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -27,10 +25,7 @@ from nyl.state.storage.push_errors import contended
 from nyl.state.storage.run_parts import RunLayout
 from nyl.state.storage.writer import Committer
 from nyl.state.store import StateStore
-
-if TYPE_CHECKING:
-    from nyl.state.leasing.saved_runs import SavedRun, SavedRuns
-
+lazy from nyl.state.leasing.saved_runs import SavedRun, SavedRuns
 
 _TRIES = 5
 """How often to try a push while other commands keep changing the lease or the run ref."""

@@ -51,6 +51,8 @@ from nyl.engine.rules.runs.ledger import Ledger
 from nyl.engine.run.own_inputs import OwnInputs, own_inputs, recorded_values
 from nyl.project.units import DeletionPolicy, RenderedUnit, UnitAddress
 from nyl.state.model.documents import DesiredUnit
+lazy from nyl.engine.removal.evidence.removal_evidence import deletion_policies
+lazy from nyl.engine.rules.commits.reverted_lines import Changes, reverted_lines
 
 _HAS_WORK = (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
 
@@ -233,8 +235,6 @@ class NewerTip:
             return TipUnits({})
         prepared = tip.prepared
         workspace = self._invocation.workspace
-        from nyl.engine.removal.evidence.removal_evidence import deletion_policies
-
         # A later commit may have set `deletionPolicy: Retain` before another removed the unit again.
         absent = [document for document in teardowns if document.unit.name not in prepared.units]
         policies = deletion_policies(workspace, prepared.environment, self.commit, absent, self._source)
@@ -389,8 +389,6 @@ class NewerTip:
         for before, after in pairwise(oldest_first):
             if self._may_change(name, before, after):
                 undeployed_edits.append((version_at(before), version_at(after)))
-        from nyl.engine.rules.commits.reverted_lines import Changes, reverted_lines
-
         changes = Changes(
             deployed=version_at(oldest_first[0]),
             source=version_at(self._source),

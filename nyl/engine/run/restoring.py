@@ -23,6 +23,7 @@ from nyl.engine.rules.executions.rollback_holds import has_restored_version
 from nyl.engine.run.resolving import read_rotations
 from nyl.state.model.documents import DesiredUnit
 from nyl.state.model.snapshot import StateSnapshot
+lazy from nyl.engine.prepare.environments.restored_units import with_recorded_versions
 
 
 def with_restored_units(
@@ -60,8 +61,6 @@ def _at_versions(
     restored: Collection[str],
 ) -> PreparedEnvironment:
     """Give the `restored` units, and the `selected` ones with their producers, their `recorded` versions."""
-    from nyl.engine.prepare.environments.restored_units import with_recorded_versions
-
     documents = {name: each for name, each in recorded.items() if each.execution_key}
 
     def producers(name: str) -> set[str]:

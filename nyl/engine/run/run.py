@@ -46,6 +46,7 @@ from nyl.state.model.documents import Hold
 from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot, Transition
 from nyl.state.storage.push import StateMoved
 from nyl.units.log_files import UnitLogs
+lazy from nyl.engine.rules.plans.policies import policy_summary
 
 _NO_COMMITS = Landed(desired=None, observed=None)
 
@@ -306,8 +307,6 @@ def _late_holds_transition(
 def _with_policy_results(transition: Transition, executor: UnitExecutor) -> Transition:
     if not any(executor.policy_results.values()):
         return transition
-    from nyl.engine.rules.plans.policies import policy_summary
-
     return replace(transition, summary={**transition.summary, "policies": policy_summary(executor.policy_results)})
 
 

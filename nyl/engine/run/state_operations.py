@@ -7,7 +7,7 @@ comes first, it calls the function again.
 
 from collections.abc import Callable, Mapping
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec import Struct, field
 
@@ -28,9 +28,7 @@ from nyl.git.config import Identity
 from nyl.state.model import commit_message
 from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot, Transition
 from nyl.state.store import StateStore
-
-if TYPE_CHECKING:  # so that `nyl plan`, which takes no lease, does not load the leasing code
-    from nyl.state.leasing.session import Session
+lazy from nyl.state.leasing.session import Session
 
 
 class StateOperation(Struct, frozen=True):

@@ -18,7 +18,8 @@ import shutil
 import tempfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
+
+lazy from git.cmd import Git
 
 from nyl.core.structs import replace
 from nyl.core.system import file_lock
@@ -30,9 +31,6 @@ from nyl.git.remote.network import NetworkCommand, run_network_command, succeede
 from nyl.git.remote.remotes import FETCH_OPTIONS, Remote
 from nyl.git.repository import Repository
 from nyl.git.variables import DEFAULT_TIMEOUT
-
-if TYPE_CHECKING:
-    from git.cmd import Git
 
 _SHA256_DIGITS = 64
 

@@ -26,6 +26,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from datetime import timedelta
 from pathlib import Path
+lazy from email.utils import parsedate_to_datetime
 
 from nyl.core.clock import Instant
 from nyl.core.diagnostics import NylError
@@ -341,8 +342,6 @@ class Remote:
 
     def server_time(self) -> Instant | None:
         """Return the time from an HTTP server's `Date` header. Git's other transports do not report one."""
-        from email.utils import parsedate_to_datetime
-
         if not self._url.startswith(("http://", "https://")):
             return None
         query = self._network_command(("ls-remote", "--", self._address, "HEAD"), "read the time of")

@@ -14,7 +14,6 @@ import posixpath
 import threading
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -29,9 +28,8 @@ from nyl.git.refs import is_local, without_credentials
 from nyl.git.repository import Repository
 from nyl.git.shallow import FULL_DEPTH
 from nyl.git.trees import TreeListing
-
-if TYPE_CHECKING:
-    from nyl.git.worktree.dot_git import Clone
+lazy from nyl.git.remote.mirrors import mirror, offline_mirror
+lazy from nyl.git.worktree.dot_git import Clone, ref_snapshot
 
 
 class UnavailableSubmodule(Struct, frozen=True):
@@ -141,8 +139,6 @@ class Clones:
 
     def _fetch_into_mirror(self, parent: Clone, url: str, settings: Mapping[str, str], commit: str) -> Repository:
         """Return the mirror of `url`, after fetching `commit` if it is missing. Raises NylError with the reason."""
-        from nyl.git.remote.mirrors import mirror, offline_mirror
-
         if not url:
             raise _unavailable("It has no URL in .gitmodules.")
         if settings.get("update") == "none":
@@ -213,8 +209,6 @@ def _gitmodules_entry(parent: Clone, path: str) -> tuple[str, dict[str, str]]:
 def _describe_clone(
     path: str, repository: Repository, commit: str, url: str | None, filtered: FilteredFiles | None = None
 ) -> Clone:
-    from nyl.git.worktree.dot_git import Clone, ref_snapshot
-
     ref_files = ref_snapshot(repository, commit)  # `HEAD`, `packed-refs` and so on, for the checkout's `.git`
     return Clone(path, repository, commit, url, ref_files, filtered)
 

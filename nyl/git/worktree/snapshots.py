@@ -15,6 +15,8 @@ import shlex
 from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
+lazy import shutil
+lazy from tempfile import TemporaryDirectory
 
 from msgspec import Struct
 
@@ -73,8 +75,6 @@ def capture(repository: Repository, base: str | None, exclude: Path | None = Non
             "run the command in a checkout, or without --worktree",
         )
     cache_path = _subdirectory_path(root, exclude)
-    from tempfile import TemporaryDirectory
-
     with TemporaryDirectory(prefix="nyl-index-", dir=repository.git_dir) as folder:
         index_env = {"GIT_INDEX_FILE": str(_copy_index(repository, Path(folder)))}
         if cache_path:
@@ -122,8 +122,6 @@ def _subdirectory_path(root: Path, folder: Path | None) -> str:
 
 
 def _copy_index(repository: Repository, folder: Path) -> Path:
-    import shutil
-
     index = folder / "index"
     try:
         shutil.copyfile(repository.git_dir / "index", index)

@@ -13,7 +13,7 @@ The last directory is the *catalog*. It contains the manifests of all these Appl
 
 import re
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
@@ -31,9 +31,8 @@ from nyl.kubernetes.model.resources import (
     ResourcePolicy,
     SyncDefaults,
 )
+lazy from nyl.project.templating.jinja import TemplateEngine, TemplateFailed, TemplateRules
 
-if TYPE_CHECKING:
-    from nyl.project.templating.jinja import TemplateEngine
 DEFAULT_SYNC_OPTIONS = ("ApplyOutOfSyncOnly=true", "ServerSideApply=true")
 """Default options of a catalog Application, and of a group that does not set `syncDefaults`."""
 _SYNC_OPTIONS = {
@@ -174,8 +173,6 @@ class ApplicationNames:
         return checked_name(name, f"the Application of Release {group.name}/{release.name}", release.location)
 
     def _render(self, template: str, group: ApplicationGroup, release: ReleaseDocument) -> str:
-        from nyl.project.templating.jinja import TemplateEngine, TemplateFailed, TemplateRules
-
         if self._engine is None:
             # Errors use these texts to say where to define a value, and which variables exist.
             names = "`values`, `release`, `group`, `cluster` and `target`"

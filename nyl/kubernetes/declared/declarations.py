@@ -34,6 +34,7 @@ from nyl.project.loading.discovery import Project
 from nyl.project.loading.kubernetes_records import KubernetesRecords
 from nyl.project.parsing.values import ValidatedResource
 from nyl.project.repositories import GitRepository, resolve_repository
+lazy from nyl.git.refs import check_ref_name, full_ref
 
 _Document = Mapping[str, Any]
 _RESERVED_DIRECTORIES = (".git", ".github")
@@ -237,8 +238,6 @@ def _publication(
 
 
 def _branch(revision: str, location: Location) -> str:
-    from nyl.git.refs import check_ref_name, full_ref
-
     try:
         ref = full_ref(check_ref_name(revision))
     except NylError as error:

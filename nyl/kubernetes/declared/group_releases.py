@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
 
 from msgspec import Struct
+lazy from pathspec import PathSpec
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Problems, Severity
@@ -137,8 +138,6 @@ def _matcher(patterns: tuple[str, ...]) -> Callable[[str], bool]:
         return lambda path: False
     if all("/" not in pattern and "!" not in pattern and not pattern.startswith("#") for pattern in patterns):
         return lambda path: any(_matches_name(path, pattern) for pattern in patterns)
-    from pathspec import PathSpec
-
     return PathSpec.from_lines("gitignore", patterns).match_file
 
 

@@ -40,6 +40,7 @@ from nyl.kubernetes.model.resources import (
 from nyl.project.files.paths import local_path
 from nyl.project.parsing.values import resource_error
 from nyl.project.repositories import GitRepository, resolve_repository
+lazy from nyl.git.refs import check_ref_name
 
 GROUP_FILE_STEM = "_application-group"
 """A group declared in `shop/_application-group.yaml` has the default source directory `shop`."""
@@ -249,8 +250,6 @@ def _literal_fields(source: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
 
 
 def _check_revision(revision: str, location: Location) -> None:
-    from nyl.git.refs import check_ref_name
-
     try:
         check_ref_name(revision)
     except NylError as error:

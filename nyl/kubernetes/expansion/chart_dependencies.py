@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from msgspec import Struct
+lazy from pathspec import GitIgnoreSpec
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -57,8 +58,6 @@ def with_dependencies(
 
 def _without_ignored(content: ChartContent) -> ChartContent:
     """Remove the files that match .helmignore and the dotfiles in templates/, as `helm package` does."""
-    from pathspec import GitIgnoreSpec
-
     lines = content.files.get(".helmignore", b"").decode("utf-8-sig", "replace").splitlines()
     try:
         ignored = GitIgnoreSpec.from_lines([*map(str.strip, lines), "templates/.?*"])

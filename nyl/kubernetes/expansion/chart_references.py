@@ -12,6 +12,7 @@ from msgspec import Struct
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.git.refs import without_credentials
+lazy from nyl.git.refs import check_ref_name, check_url
 
 _GIT_PREFIX = "git+"
 _LOCAL_PREFIXES = ("./", "../", "/")
@@ -149,8 +150,6 @@ def _parse_local(
 
 
 def _parse_git(url: str, name: str, version: str, location: Location | None) -> ChartReference:
-    from nyl.git.refs import check_ref_name, check_url
-
     reference = ChartReference(ChartOrigin.GIT, url, "" if name == "." else name.strip("/"), version)
     if _CONTROL_CHARACTER.search(name) or any(part in ("..", ".git") for part in reference.name.split("/")):
         message = f"{name!r} is not a valid directory in a Git repository"

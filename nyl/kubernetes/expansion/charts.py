@@ -11,8 +11,11 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
+from typing import cast
 from urllib.parse import urljoin
+
+lazy import requests
+lazy from urllib3.util import Retry
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
@@ -27,9 +30,6 @@ from nyl.kubernetes.expansion.references import ExpansionProject
 from nyl.kubernetes.expansion.repositories import ChartRepositories, download_error
 from nyl.kubernetes.sources.downloads import CHART, DownloadReader, manifest_key
 from nyl.kubernetes.sources.git_files import GitFiles
-
-if TYPE_CHECKING:
-    import requests
 
 MOST_BYTES = 32 * 1024 * 1024  # the size limit of a RemoteManifest's file
 _TIMEOUT = (10.0, 60.0)
@@ -52,8 +52,6 @@ class Downloads:
 
     def file(self, url: str, title: str) -> bytes:
         """Download up to 32 MiB, following only HTTPS redirects. Raises NYL-DOWNLOAD-FAILED."""
-        import requests
-        from urllib3.util import Retry
 
         from nyl.core.tls import SystemTrustAdapter
 

@@ -34,6 +34,7 @@ from nyl.kubernetes.rendering.release_conflicts import check_folders, check_incl
 from nyl.kubernetes.rendering.selection import TargetReleases
 from nyl.kubernetes.sources.downloads import LINK
 from nyl.kubernetes.sources.filtered_files import unfiltered_warnings
+lazy from nyl.kubernetes.model.manifests import manifest_bytes
 
 
 class _File(Struct, frozen=True):
@@ -193,8 +194,6 @@ def _serialize_objects(cache: Cache, manifests: Mapping[str, Manifest]) -> dict[
     cached = table.get_many(keys.values())
     missing = {path: manifest for path, manifest in manifests.items() if keys[path] not in cached}
     if missing:
-        from nyl.kubernetes.model.manifests import manifest_bytes
-
         fresh = {keys[path]: manifest_bytes(manifest) for path, manifest in missing.items()}
         table.put_many(fresh)
         cached.update(fresh)

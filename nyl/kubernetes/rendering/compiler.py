@@ -28,6 +28,7 @@ from nyl.kubernetes.rendering.jobs import ReleaseJob
 from nyl.kubernetes.rendering.release_cache import ReleaseCache
 from nyl.kubernetes.rendering.reuse import PublishedReleases, Reuse, release_record
 from nyl.kubernetes.rendering.selection import TargetReleases, release_jobs, select_releases
+lazy from nyl.kubernetes.rendering.release import render_releases
 
 
 def compile_target(
@@ -134,8 +135,6 @@ class CompiledReleases:
         """Render jobs, or copy their files from `published`. The renderer is imported only if there is a job."""
         if not jobs:
             return
-        from nyl.kubernetes.rendering.release import render_releases
-
         is_trusted = published is not None and published.reuse.is_trusted
         for job, fresh in render_releases(self._session, jobs, self._scopes, published):
             self._releases[job.address] = fresh.release

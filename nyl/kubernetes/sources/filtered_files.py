@@ -8,6 +8,7 @@ import posixpath
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import cached_property
+lazy from copy import copy
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, Severity
@@ -27,8 +28,6 @@ def rejecting_filtered[Tree: CommitTree | WorktreeTree](
 
     Other filtered files that are read are added to `unfiltered`.
     """
-    from copy import copy
-
     checked = copy(tree)
     checked.before_read = _FilterCheck(tree, repository, unfiltered)
     return checked

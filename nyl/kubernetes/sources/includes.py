@@ -3,6 +3,8 @@
 import posixpath
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
+lazy from pathspec import PathSpec
+
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError, Problems
 from nyl.git.worktree.status import Changed, ChangeKind
@@ -52,8 +54,6 @@ class IncludeGlobs:
         if not _WILD.intersection(pattern):
             path = posixpath.join(folder, pattern)
             return iter([path] if self._is_regular(path) else [])
-        from pathspec import PathSpec
-
         literal = []
         for part in pattern.split("/")[:-1]:
             if _WILD.intersection(part):

@@ -22,6 +22,8 @@ from nyl.project.files.paths import ancestor_directories, check_no_symlink
 from nyl.project.files.trees import ProjectTree
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import RESOURCES, UNITS
+lazy from nyl.core.yaml.io import dump
+lazy from nyl.project.editing.new_environments import new_environment_spec
 
 _SEPARATOR = re.compile(rb"---(?=\s|$)")
 _COMMAND_HINTS = """\
@@ -94,9 +96,6 @@ def creation_edit(
 
     Raises NYL-RESOURCE-INVALID for an invalid name, NYL-NAME-TAKEN or NYL-FILE-EXISTS.
     """
-    from nyl.core.yaml.io import dump
-    from nyl.project.editing.new_environments import new_environment_spec
-
     check_resource_name(name)
     if existing := _locations(project, what, name):
         location = existing[0]

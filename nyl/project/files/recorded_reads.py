@@ -10,14 +10,11 @@ A file is compared by its mode and its *identity*, which is a blob ID, or a cont
 
 import hashlib
 from collections.abc import Collection, Iterator, Mapping
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from nyl.project.files.trees import WholeTree
-
-if TYPE_CHECKING:
-    from nyl.git.trees import TreeEntry
+lazy from nyl.git.trees import TreeEntry
 
 
 class RecordingTree:

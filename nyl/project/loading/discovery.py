@@ -33,6 +33,7 @@ from nyl.project.resources import Environment, EnvironmentGroup, EnvironmentTemp
 from nyl.project.templating.units import Rendering, render_units
 from nyl.project.units import RenderedKind, UnitDocument, UnitKinds
 from nyl.project.unreadable import Unreadable
+lazy from nyl.project.templating.specs import render_specs, spec_line
 
 
 def discover(tree: ProjectTree, config: ProjectConfig, kinds: UnitKinds, cache: Cache) -> Project:
@@ -312,8 +313,6 @@ class Project:
 
     def checked_spec(self, document: UnitDocument, environment: Environment) -> Mapping[str, Any] | None:
         """Render a unit's spec even if the unit is disabled or not selected. Return None if empty; raise if invalid."""
-        from nyl.project.templating.specs import render_specs
-
         problems = Problems()
         specs = render_specs(environment, [document], [self.spec_text(document)], self._kinds, problems)
         problems.raise_any()
@@ -328,8 +327,6 @@ class Project:
         document = next((candidate for candidate in self.selected(environment) if candidate.name == unit), None)
         if document is None:
             raise KeyError(unit)
-        from nyl.project.templating.specs import spec_line
-
         return spec_line(environment, document, self.spec_text(document), pointer)
 
     def resource_line(self, location: Location, pointer: str) -> int:

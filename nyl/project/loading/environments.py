@@ -29,6 +29,7 @@ from nyl.project.resources import (
     StateLocation,
     ValueSelector,
 )
+lazy from nyl.git.refs import check_ref_name, full_ref
 
 _Document = Mapping[str, Any]
 
@@ -187,8 +188,6 @@ def _environment(
 
 
 def _checked_ref(name: str, field: str, location: Location) -> str:
-    from nyl.git.refs import check_ref_name, full_ref
-
     try:
         return full_ref(check_ref_name(name))
     except NylError as error:

@@ -12,7 +12,7 @@ A document is *foreign* if its `apiVersion` is not built into nyl. It may be a K
 
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from nyl import __version__
 from nyl.core.cache import Cache, CacheTable
@@ -24,10 +24,11 @@ from nyl.project.files.trees import CommitTree, ProjectTree, WorktreeTree
 from nyl.project.resources import BUILT_IN_API_VERSIONS, FORMAT, LFS_POINTER
 from nyl.project.units import UnitDocument, UnitKinds
 from nyl.project.unreadable import Unreadable, UnreadableCause
-
-if TYPE_CHECKING:
-    from nyl.project.parsing.documents import ParsedFile
-    from nyl.project.parsing.envelopes import RawDocument
+lazy from nyl.project.parsing.documents import ParsedFile
+lazy from nyl.project.parsing.envelope_scan import skipped_documents
+lazy from nyl.project.parsing.envelopes import RawDocument, decode, split_documents
+lazy from nyl.project.parsing.release_texts import literal_part
+lazy from nyl.project.parsing.values import DocumentLines, parse_text
 
 SUFFIXES = (".yaml", ".yml", ".json")
 
@@ -109,8 +110,6 @@ class ResourceFiles:
     def _skipped_documents(self, files: Sequence[str]) -> Iterator[Unreadable]:
         if not files:
             return
-        from nyl.project.parsing.envelope_scan import skipped_documents
-
         for path, data in self._tree.read_many(files).items():
             # Avoid scanning files that are only data. A resource has a `kind`, unless that key is mistyped.
             may_declare_resource = self._loaded_records[path].has_mistyped or b"kind" in data.lower()
@@ -124,35 +123,24 @@ class ResourceFiles:
 
     def resource_line(self, location: Location, pointer: str) -> int:
         """Return the line of a JSON pointer into the resource at `location`."""
-        from nyl.project.parsing.values import DocumentLines
-
         document = self._document_at(location)
         return DocumentLines(document.text, document.line).line_of(pointer)
 
     def release_line(self, location: Location, pointer: str) -> int:
         """Return the line of a JSON pointer into the Release at `location`, ignoring its templated fields."""
-        from nyl.project.parsing.release_texts import literal_part
-        from nyl.project.parsing.values import DocumentLines
-
         document = self._document_at(location)
         return DocumentLines(literal_part(document, location.file), document.line).line_of(pointer)
 
     def resource_value(self, location: Location) -> Mapping[str, Any]:
         """Parse the resource at `location`."""
-        from nyl.project.parsing.values import parse_text
-
         document = self._document_at(location)
         return parse_text(document.text, location.file, document.line)
 
     def text(self, file: str) -> str:
         """Read and decode a file."""
-        from nyl.project.parsing.envelopes import decode
-
         return decode(self._tree.read_many([file])[file], file)
 
     def _document_at(self, location: Location) -> RawDocument:
-        from nyl.project.parsing.envelopes import split_documents
-
         return next(
             document for document in split_documents(self.text(location.file)) if document.first_line() == location.line
         )

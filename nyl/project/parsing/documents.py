@@ -54,6 +54,7 @@ from nyl.project.resources import (
     RESOURCES,
     SAVED_RUN,
 )
+lazy from nyl.project.parsing.release_texts import read_release
 
 _RESERVED_OPTIONS = ("paths", "record", "changeGate", "coverage", "verifyArtifacts", "maxAttestationAge")
 _RESERVED_FIELDS = {
@@ -225,8 +226,6 @@ class _FileParser:
             self._application_groups.append(group)
 
     def _parse_release(self, document: RawDocument) -> None:
-        from nyl.project.parsing.release_texts import read_release
-
         earlier = self._releases[0] if self._releases else None
         record, problems = read_release(document, self._file, earlier)
         self._problems.extend(problems)

@@ -19,6 +19,8 @@ from collections.abc import Iterator, Mapping
 from functools import cache
 from typing import Any
 
+lazy import yaml
+
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.text import text_problem
 from nyl.git.lfs import is_lfs_pointer
@@ -234,8 +236,6 @@ def _mistyped_hints() -> tuple[re.Pattern[bytes], ...]:
 
 def _parses(document: RawDocument) -> bool:
     """Return whether the document is a YAML mapping, list or null. A resource's `spec` may still be a template."""
-    import yaml
-
     text = document.text
     try:
         if document.api_version() and not document.is_flow:

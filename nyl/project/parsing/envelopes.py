@@ -13,8 +13,10 @@ such keys, so the YAML parser locates its `spec`, and it must be valid YAML befo
 
 import re
 from collections.abc import Iterator
+lazy from textwrap import dedent
 
 from msgspec import Struct
+lazy import yaml
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
@@ -22,6 +24,7 @@ from nyl.core.text import text_problem
 from nyl.core.yaml.spans import flow_text
 from nyl.project.parsing.template_tags import has_active_tags, has_template_tags, replace_spans
 from nyl.project.parsing.values import parse_text
+lazy from nyl.core.yaml.spans import join_surrogates
 
 _KEY = re.compile(
     r"""
@@ -201,16 +204,11 @@ def _dedent_root(text: str) -> str:
     first = next((line for line in _lines(text) if line.strip() and not line.lstrip().startswith("#")), "")
     if not first.startswith(" ") or first.lstrip()[:1] in ("{", "-"):
         return text
-    from textwrap import dedent  # few documents are indented
-
     return dedent(text)
 
 
 def _split_flow(document: RawDocument, file: str) -> UnitText:
     """Split a flow mapping at the offsets that the YAML parser reports for `spec`."""
-    import yaml
-
-    from nyl.core.yaml.spans import join_surrogates
 
     text = join_surrogates(document.text)
     root = yaml.compose(text, Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader))

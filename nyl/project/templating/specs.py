@@ -24,6 +24,8 @@ from nyl.project.resources import Environment
 from nyl.project.templating.problems import ValueProblem, report_problems
 from nyl.project.templating.templates import MAX_EXCERPT_LENGTH, Templates, TemplateText, line_excerpt
 from nyl.project.units import REFERENCE_KEYS, RenderedKind, UnitDocument, UnitKind, intended_reference_key
+lazy from nyl.core.schemas import Validator
+lazy from nyl.core.yaml.io import line_of
 
 _MAX_TIMEOUT = timedelta(days=7)
 _ENV_FIELDS = ("allowEmptySecrets", "optional", "passthrough", "secrets", "values")
@@ -118,8 +120,6 @@ class SpecChecker:
     ) -> list[NylError]:
         """Return schema errors, except in references and in fields that were already rejected."""
         if self._validator is None:
-            from nyl.core.schemas import Validator
-
             self._validator = Validator(spec_schema(self._kind))
         problems = self._validator.problems(spec)
         remaining = [problem for problem in problems if not any(lies_in(problem.pointer, field) for field in rejected)]
@@ -171,8 +171,6 @@ class SpecLines:
 
     def line_of(self, pointer: str) -> int:
         """Return the line of the value at `pointer`, or of its nearest existing parent."""
-        from nyl.core.yaml.io import line_of
-
         rendered_line = max(line_of(self._rendered.encode(), 0, "/spec" + pointer), 1)
         return self._template.location(self._templates.line_of(self._template, rendered_line)).line
 

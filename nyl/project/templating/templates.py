@@ -5,7 +5,7 @@ errors. Jinja is imported only for text that has template tags.
 """
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from msgspec import Struct
 
@@ -13,9 +13,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.project.parsing.template_tags import has_template_tags
 from nyl.project.templating.problems import ValueProblem
-
-if TYPE_CHECKING:
-    from nyl.project.templating.jinja import TemplateContext
+lazy from nyl.project.templating.jinja import TemplateContext, TemplateEngine, TemplateFailed, TemplateRules
 
 _SECRETS_FIX = (
     "templates cannot read secrets; pass one as an environment variable with `spec.env.secrets`, as in "
@@ -77,8 +75,6 @@ class Templates:
         """Render a template. Raises NYL-TEMPLATE-INVALID."""
         if not has_template_tags(template.text):
             return template.text
-        from nyl.project.templating.jinja import TemplateFailed
-
         try:
             return self._bind().render(template.text)
         except TemplateFailed as failure:
@@ -105,7 +101,5 @@ class Templates:
 
     def _bind(self) -> TemplateContext:
         if self._bound is None:
-            from nyl.project.templating.jinja import TemplateEngine, TemplateRules
-
             self._bound = TemplateEngine(TemplateRules(self._values, self._names)).at(self._context)
         return self._bound

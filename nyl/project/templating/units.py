@@ -30,6 +30,8 @@ from nyl.project.units import (
     UnitKind,
     moved_from,
 )
+lazy from nyl.core.clock import parse_duration
+lazy from nyl.project.templating.specs import render_specs
 
 _EMPTY: Mapping[str, Any] = {}
 _CACHE_FORMAT = 2
@@ -138,8 +140,6 @@ def _cached_specs(
     cached = table.get_many(keys.values())
     specs = {name: cached[key] for name, key in keys.items() if key in cached}
     if missing := [document for document in documents if document.name not in specs]:
-        from nyl.project.templating.specs import render_specs
-
         warnings: dict[str, tuple[ValueProblem, ...]] = {}
         rendered = render_specs(environment, missing, texts.spec_texts(missing), kinds, problems, warnings)
         fresh = {name: (spec, warnings.get(name, ())) for name, spec in rendered.items()}
@@ -200,8 +200,6 @@ def approval_policy(spec: Mapping[str, Any]) -> ApprovalPolicy | None:
 
 
 def _timeout(value: str) -> timedelta:
-    from nyl.core.clock import parse_duration
-
     return parse_duration(value)
 
 

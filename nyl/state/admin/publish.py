@@ -14,7 +14,6 @@ In the last case, the caller converts the local commits to run refs, whose resul
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -32,10 +31,8 @@ from nyl.state.storage.coordination import RefTips
 from nyl.state.storage.errors import operation_cancelled
 from nyl.state.storage.push_errors import push_refused
 from nyl.state.store import StateStore
-
-if TYPE_CHECKING:
-    from nyl.state.leasing.acquire import RunRequest
-    from nyl.state.leasing.session import Session
+lazy from nyl.state.leasing.acquire import RunRequest
+lazy from nyl.state.leasing.session import Session
 
 
 class Published(Struct, frozen=True):

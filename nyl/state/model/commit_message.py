@@ -22,6 +22,7 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
+lazy from nyl.core.yaml import io as yamlio
 
 OPERATION = "Nyl-Operation"
 RUN_ID = "Nyl-Run-Id"
@@ -156,8 +157,6 @@ def _parse_trailers(block: str) -> dict[str, str]:
 
 
 def _parse_summary(block: str) -> Mapping[str, Any]:
-    from nyl.core.yaml import io as yamlio
-
     try:
         value = yamlio.load_stored(block.encode(), "summary")
     except NylError:

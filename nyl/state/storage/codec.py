@@ -14,6 +14,7 @@ from nyl.state.model.coordination import Checkpoint, Lease, RunRecord, Signal
 from nyl.state.model.documents import DesiredUnit, EnvironmentRecord, Observation, ObservedUnit, StateRecord
 from nyl.state.model.promotions import PromotionRecord
 from nyl.state.storage.fields import Malformed, from_plain, to_plain
+lazy from nyl.core.yaml import io as yamlio
 
 API_VERSION = "gitops.nyl/v1"
 
@@ -67,8 +68,6 @@ class Origin(Struct, frozen=True):
 
 def encode[T](codec: Codec[T], document: T) -> bytes:
     """Return a document as YAML. The output is deterministic, and `parse` can read it."""
-    from nyl.core.yaml import io as yamlio
-
     return yamlio.dump(plain(codec, document)).encode()
 
 
@@ -96,8 +95,6 @@ def decode[T](codec: Codec[T], value: dict[str, Any], origin: Origin) -> T:
 
 def parse(data: bytes, origin: Origin) -> dict[str, Any]:
     """Parse a document into plain data. Raises NYL-STATE-CORRUPT, or NYL-STATE-VERSION for a later version."""
-    from nyl.core.yaml import io as yamlio
-
     try:
         value = yamlio.load_stored(data, origin.path)
     except NylError as error:

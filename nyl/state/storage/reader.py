@@ -45,6 +45,8 @@ from nyl.state.model.snapshot import Transition
 from nyl.state.storage import codec
 from nyl.state.storage.cached_state import CachedState, Section, StateCache, TreeIds
 from nyl.state.storage.codec import Codec, Origin, check_environment, check_unit, corrupt
+lazy from nyl.core.masking import located_secrets
+lazy from nyl.core.yaml import io as yamlio
 
 _ENVIRONMENT_KEY = ""
 """The key of environment.yaml, which has neither a unit nor a name."""
@@ -117,8 +119,6 @@ class _SecretCollector(Struct, frozen=True):
 
     def _add(self, values: Data, ranges: SecretRanges) -> None:
         if ranges:
-            from nyl.core.masking import located_secrets
-
             self.found.update([*located_secrets(values, ranges)])
 
 
@@ -317,8 +317,6 @@ class DocumentReader:
         }
 
     def _read_artifact(self, origin: Origin, blob: str | None, expected: str) -> Data:
-        from nyl.core.yaml import io as yamlio
-
         if blob is None:
             raise corrupt(origin, "the receipt lists this artifact, but the file is missing")
         value: Data = yamlio.load_stored(self._objects.read(blob), origin.path)

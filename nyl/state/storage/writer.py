@@ -19,6 +19,7 @@ from nyl.state.model.documents import Data, ObservedUnit
 from nyl.state.model.paths import LEASE_FILE, RUN_FILE, StatePaths, run_artifact, run_checkpoint, run_desired
 from nyl.state.model.snapshot import Batch, StateSnapshot, Transition
 from nyl.state.storage import codec
+lazy from nyl.core.yaml import io as yamlio
 
 FileChanges = dict[str, bytes | None]
 """Path -> new content, or None to delete the file or the whole directory."""
@@ -140,8 +141,6 @@ def _artifact_files(
 
 
 def _artifact_bytes(value: object) -> bytes:
-    from nyl.core.yaml import io as yamlio  # slow to import
-
     return yamlio.dump(value).encode()
 
 

@@ -18,6 +18,7 @@ from nyl.core.process.cancellation import GRACE_SECONDS, CancellationToken
 from nyl.core.process.supervision import MAX_CAPTURED_BYTES, ToolCall
 from nyl.core.process.tools import run_tool
 from nyl.core.tool_result import ExitCodeError, ToolResult
+lazy from nyl.git.variables import git_environment
 
 
 class ProjectPrograms(Struct, frozen=True):
@@ -54,8 +55,6 @@ class ProjectPrograms(Struct, frozen=True):
 
 def _without_hook_variables(environ: Mapping[str, str]) -> dict[str, str]:
     """Remove the GIT_* variables that nyl also hides from Git, such as the GIT_DIR that Git sets for a hook."""
-    from nyl.git.variables import git_environment
-
     kept = git_environment(environ)
     return {name: value for name, value in environ.items() if not name.startswith("GIT_") or name in kept}
 

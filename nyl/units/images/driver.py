@@ -9,6 +9,7 @@ from nyl.units.driver import Capability, ExecutionContext, ReceiptFacts, Recover
 from nyl.units.images.spec import SCHEMA, image_spec, secret_keys
 from nyl.units.inputs import Inputs
 from nyl.units.outcomes import Outcome, VerifyOutcome
+lazy from nyl.units.images.publish import publish_image, verify_image
 
 
 class OciImageDriver:
@@ -43,12 +44,8 @@ class OciImageDriver:
 
     def execute(self, unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
         """Build and push the image unless the registry has one for the execution key, and set its tags."""
-        from nyl.units.images.publish import publish_image
-
         return publish_image(unit, context)
 
     def verify(self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> VerifyOutcome:
         """Check that the receipt's image is still in the registry."""
-        from nyl.units.images.publish import verify_image
-
         return verify_image(unit, context, receipt)

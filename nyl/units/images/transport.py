@@ -16,7 +16,7 @@ import json
 import select
 import warnings
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urljoin, urlsplit
 from urllib.request import parse_http_list, parse_keqv_list
 
@@ -26,6 +26,7 @@ from requests.auth import AuthBase, HTTPBasicAuth
 from requests.utils import select_proxy
 from urllib3.exceptions import InsecureRequestWarning, InvalidHeader
 from urllib3.util.retry import Retry
+lazy from requests import PreparedRequest, Response
 
 from nyl.core.clock import NO_JITTER, Backoff, attempts
 from nyl.core.http import certificate_fix, why_unanswered
@@ -36,8 +37,6 @@ from nyl.units.images.spec import ImageRepository, is_loopback
 from nyl.units.images.tls_configuration import TlsSettings
 from nyl.units.stopping import StopRequest
 
-if TYPE_CHECKING:
-    from requests import PreparedRequest, Response
 _TIMEOUT_SECONDS = 30
 _MAX_RESPONSE_BYTES = 16 * 1024 * 1024
 _MAX_REDIRECTS = 10

@@ -37,6 +37,10 @@ from nyl.units.publication.cache import CompletionCache
 from nyl.units.publication.expansion import RELEASES, expand, source_paths
 from nyl.units.publication.waiting import TEARDOWN_WAIT_SCHEMA
 from nyl.units.source_project import SourceProject
+lazy from nyl.git.config import comparable_url
+lazy from nyl.units.publication.publish import recheck, verify
+lazy from nyl.units.publication.rendering import render_completion
+lazy from nyl.units.publication.teardown import plan_teardown, tear_down
 
 # Rendering and publishing are imported lazily, because most commands only read cached results.
 
@@ -86,8 +90,6 @@ class KubernetesPublicationDriver:
 
     def claims(self, spec: Mapping[str, Any], source: ClaimSource) -> list[str] | None:
         """Claim the target's directory on its branch. The trailing `/` extends the claim to all subdirectories."""
-        from nyl.git.config import comparable_url
-
         try:
             publication = declared_target(source.project(), spec["target"]).publication
         except NylError:
@@ -108,8 +110,6 @@ class KubernetesPublicationDriver:
         cached = cache.recall()
         if cached is not None:
             return cached
-        from nyl.units.publication.rendering import render_completion
-
         return render_completion(cache, source)
 
     def recall(self, unit: ResolvedUnit, source: SourceProject) -> Completion | None:
@@ -136,8 +136,6 @@ class KubernetesPublicationDriver:
 
     def plan_teardown(self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> PlanOutcome:
         """Return the files that a teardown would remove from the branch."""
-        from nyl.units.publication.teardown import plan_teardown
-
         return plan_teardown(unit, context, receipt)
 
     def teardown_recovery(self, spec: Mapping[str, Any]) -> RecoveryPolicy:
@@ -149,20 +147,14 @@ class KubernetesPublicationDriver:
         self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts, order: TeardownOrder
     ) -> TeardownOutcome:
         """Remove the Argo CD Applications from the branch, wait as `teardownWait` specifies, and remove the rest."""
-        from nyl.units.publication.teardown import tear_down
-
         return tear_down(unit, context, receipt, order)
 
     def verify(self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> VerifyOutcome:
         """Check the published tree for drift. If the unit attests `healthy`, also check its Applications' health."""
-        from nyl.units.publication.publish import verify
-
         return verify(unit, context, receipt)
 
     def recheck_attestations(
         self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts
     ) -> VerifyOutcome:
         """Wait until the tree that is already published is healthy, as an execution does after its push."""
-        from nyl.units.publication.publish import recheck
-
         return recheck(unit, context, receipt)

@@ -8,7 +8,6 @@ A parent Application syncs the others, its `children`. A teardown removes those 
 """
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from nyl.core.canonical import digest
 from nyl.core.clock import format_duration
@@ -20,9 +19,7 @@ from nyl.kubernetes.publication.tree_update import TreeUpdate
 from nyl.units.outcomes import Planned, PlanSection, SectionKind
 from nyl.units.publication.manifest_changes import DiffKind, ManifestDiff, destructions, resource_changes
 from nyl.units.publication.waiting import WaitPolicy, WaitStrategy
-
-if TYPE_CHECKING:
-    from nyl.units.publication.published_tree import CurrentTree
+lazy from nyl.units.publication.published_tree import CurrentTree
 
 _MAX_LISTED = 100
 _MINOR_CHANGES = {DiffKind.VERSION_LABELS: "the chart's version labels", DiffKind.FORMATTING: "comments or formatting"}

@@ -23,6 +23,9 @@ from nyl.units.context import is_rollback
 from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.inputs import SOURCE
 from nyl.units.terraform.workdir import Workdir, module_files
+lazy from nyl.units.terraform.analysis.checkout_tree import CheckoutTree
+lazy from nyl.units.terraform.analysis.variables import RootVariables, automatic_var_files
+lazy from nyl.units.terraform.terragrunt.checks import checkout_name_in_commands
 
 _ABSOLUTE_PATH = re.compile(rb"abspath|path\.cwd")
 _WORD = re.compile(r"[\w-]+")
@@ -35,8 +38,6 @@ def check_checkout_name(workdir: Workdir, plan: Callable[[], Mapping[str, Any]])
     root = workdir.context.located("/", SOURCE).resolve()
     locations = _calls_in_modules(workdir, root)
     if workdir.terragrunt:
-        from nyl.units.terraform.terragrunt.checks import checkout_name_in_commands
-
         locations.update(checkout_name_in_commands(workdir.terragrunt.config))
     if locations and adds_checkout_name(plan(), root) and not is_rollback(workdir.context):
         places = ", ".join(map(str, sorted(locations)))
@@ -80,9 +81,7 @@ def _strings(value: Any) -> Iterator[str]:
 def _calls_in_modules(workdir: Workdir, root: Path) -> set[Location]:
     if not _may_compute_name(workdir):
         return set()
-    from nyl.units.terraform.analysis.checkout_tree import CheckoutTree
     from nyl.units.terraform.analysis.scan import checkout_name_calls
-    from nyl.units.terraform.analysis.variables import RootVariables, automatic_var_files
 
     tree = CheckoutTree(root)
     directory = tree.resolve(os.fspath(workdir.folder)).path

@@ -44,6 +44,7 @@ from nyl.units.terraform.plugin_cache import (
 )
 from nyl.units.terraform.tool_version import COLLECT_RARELY, NO_EXTRA_ARGUMENTS, Binary
 from nyl.units.terraform.workdir import INIT_ARGUMENTS, REAL_BACKEND_RECORD, Workdir, backend_options, module_files
+lazy from nyl.units.terraform.terragrunt.session import TerragruntSession
 
 _MAX_SOCKET_DIRECTORY = 80
 """Providers listen on a Unix socket in TMPDIR, and a socket's whole path is limited to about 104 bytes."""
@@ -182,8 +183,6 @@ def _initialize_without_terragrunt(workdir: Workdir, how: Preparation) -> Workdi
 
 def _initialize_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitStack) -> Workdir:
     """Terragrunt assembles the module in its cache, so the module's directory is known only after `init`."""
-    from nyl.units.terraform.terragrunt.session import TerragruntSession
-
     session = TerragruntSession(workdir.unit, workdir.context, workdir.binary, workdir.folder)
     if how.purpose is Purpose.VALIDATE:
         return replace(workdir, terragrunt=session)

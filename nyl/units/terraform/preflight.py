@@ -35,6 +35,7 @@ from nyl.units.terraform.state_names import state_location
 from nyl.units.terraform.workdir import module_files
 from nyl.units.terraform_arguments import SCOPE, STOPPING, options_in
 from nyl.units.withheld import Preflight, Start, UnitOperation, Withheld
+lazy from nyl.units.terraform.terragrunt.checks import read_config, withheld_by_terragrunt
 
 _CLI_ARGS = "TF_CLI_ARGS"
 _WARNING_OPTIONS = ("refresh", "upgrade", "migrate-state")
@@ -75,8 +76,6 @@ def preflight(program: str, start: Start, context: ExecutionContext) -> Prefligh
 
 def _terragrunt_preflight(program: str, start: Start, context: ExecutionContext) -> Preflight:
     """Check without the module, which Terragrunt has not downloaded yet. Any variable may be one of its inputs."""
-    from nyl.units.terraform.terragrunt.checks import read_config, withheld_by_terragrunt
-
     config = read_config(start.spec, context)
     problems = withheld_variables(program, start, context.variables, lambda: Backend(*config.backend))
     return Preflight((*problems, *withheld_by_terragrunt(config, program, start, context.variables)))

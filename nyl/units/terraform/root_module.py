@@ -30,6 +30,7 @@ from nyl.units.terraform.analysis.syntax import HclBlock
 from nyl.units.terraform.analysis.values import CLONE, Value, is_known, options, text
 from nyl.units.terraform.analysis.variables import UNSET, RootVariables, automatic_var_files
 from nyl.units.terraform.state_names import state_name
+lazy from nyl.units.terraform.analysis.ignored_paths import ignored_paths
 
 
 class RootModule:
@@ -175,8 +176,6 @@ class RootModule:
 
         They are missing from nyl's clean checkout, unless the unit has a `spec.prepare` command, which may build them.
         """
-        from nyl.units.terraform.analysis.ignored_paths import ignored_paths
-
         if "prepare" in self._spec:
             return []
         if not self.module.files:

@@ -20,6 +20,12 @@ from nyl.units.sources import source_field
 from nyl.units.terraform.analysis.configuration import SUFFIXES, read_module
 from nyl.units.terraform.analysis.scan_cache import cached_by_reads
 from nyl.units.terraform.inputs import SOURCE
+lazy from nyl.units.terraform.analysis.terragrunt.dependencies import read_links
+lazy from nyl.units.terraform.analysis.terragrunt.directories import unit_directories
+lazy from nyl.units.terraform.analysis.terragrunt.exclusions import listed_exclusion, needs_no_unit
+lazy from nyl.units.terraform.discovery import SAMPLES, Role, classify_modules, source_files
+lazy from nyl.units.terraform.root_module import RootModule
+lazy from nyl.units.terraform.terragrunt.wrapped_module import WrappedModule
 
 _STATE_READERS = ("terraform_remote_state", "tfe_outputs")
 _BACKENDS = ("backend", "cloud")
@@ -41,8 +47,6 @@ def source_analysis(spec: Mapping[str, Any], program: str) -> SourceAnalysis:
 
 
 def _dependency_blocks(spec: Mapping[str, Any], directory: UnitDirectory) -> Links:
-    from nyl.units.terraform.analysis.terragrunt.dependencies import read_links
-
     return read_links(spec, directory.tree, directory.path)
 
 
@@ -80,9 +84,6 @@ def _module_facts(spec: Mapping[str, Any], program: str, directory: UnitDirector
 
 
 def _evaluate_module(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> dict[str, Any]:
-    from nyl.units.terraform.root_module import RootModule
-    from nyl.units.terraform.terragrunt.wrapped_module import WrappedModule
-
     module_class = WrappedModule if spec.get("terragrunt") else RootModule
     project = directory.project
     try:
@@ -122,10 +123,6 @@ def _undeclared_roots(tree: SourceTree, lacks_unit: Callable[[str], bool]) -> di
 
 def _deployable_directories(tree: SourceTree, directories: Iterable[str]) -> Iterator[str]:
     """Yield the Terragrunt units and root modules, except excluded ones and modules in `SAMPLES` such as `examples`."""
-    from nyl.units.terraform.analysis.terragrunt.directories import unit_directories
-    from nyl.units.terraform.analysis.terragrunt.exclusions import listed_exclusion, needs_no_unit
-    from nyl.units.terraform.discovery import SAMPLES, Role, classify_modules, source_files
-
     terragrunt_units = set(unit_directories(tree, source_files(tree)))
     for directory in directories:
         if directory in terragrunt_units:

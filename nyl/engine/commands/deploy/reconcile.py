@@ -41,6 +41,8 @@ from nyl.engine.run.early_end import cancelled_before_start_error
 from nyl.engine.run.transaction import LeaseHook
 from nyl.git.config import Identity
 from nyl.state.leasing.grants import Handover, LeasePush
+lazy from nyl.engine.commands.deploy.hold_exits import with_rollback_holds
+lazy from nyl.engine.run.unit_options import unit_option_errors
 
 _NON_BLOCKING = frozenset(
     {Result.CURRENT, Result.EXECUTED, Result.RECOVERED, Result.IMPORTED, Result.HELD, Result.DRIFTED}
@@ -87,8 +89,6 @@ def _with_rollback_holds(
     # Exit code 0 would tell the person who asked for --reapply that the unit has run.
     if request.reapply and any(row.hold and row.unit in request.units for row in section.units):
         return section
-    from nyl.engine.commands.deploy.hold_exits import with_rollback_holds
-
     return with_rollback_holds(workspace, section)
 
 
@@ -151,8 +151,6 @@ def _option_errors(
     # state. The exception is a request that names units to tear down (`teardown_of`), which must be checked here.
     if len(invocation.order) <= 1 and not request.deletions.teardown_of:
         return ()
-    from nyl.engine.run.unit_options import unit_option_errors
-
     approvals = {name: each.approvals for name, each in options.items()}
     return unit_option_errors(invocation, request, approvals)
 

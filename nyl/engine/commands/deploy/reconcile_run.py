@@ -83,6 +83,10 @@ from nyl.state.leasing.acquire import prepare_lease
 from nyl.state.leasing.grants import Handover, LeasePush
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.store import StateStore
+lazy from nyl.engine.commands.incidents.incidents import with_incident
+lazy from nyl.engine.execution.drivers.new_claims import probe_claims
+lazy from nyl.engine.execution.drivers.rechecks import DueRechecks
+lazy from nyl.engine.promotion.record_warnings import rejected_promotions
 
 if TYPE_CHECKING:
     from nyl.engine.execution.secrets.rotations import Rotations
@@ -211,8 +215,6 @@ class ReconcileRun(Run):
         # A run that ended early, because it was cancelled or lost its remote, must not wait for another fetch.
         if self.ended_early is not None or not is_failed_deployment(report.units, prepared.units, report.exit):
             return report
-        from nyl.engine.commands.incidents.incidents import with_incident
-
         selected = {row.unit for row in report.units}
         ledger = self._work.resolver.ledger
         return with_incident(self._invocation, prepared, ledger, report, report.source, selected=selected)
@@ -344,8 +346,6 @@ class ReconcileRun(Run):
         confirm_promotion(self._prepared, snapshot)
         undeployed = unapplied_records(self._prepared, snapshot)
         if undeployed:
-            from nyl.engine.promotion.record_warnings import rejected_promotions
-
             # A version may have been rejected between its promotion and its first deployment.
             for rejection in rejected_promotions(self._invocation.states, undeployed, snapshot, Severity.ERROR):
                 raise NylError(rejection.code, rejection.message, rejection.fix, environment=self._name)
@@ -554,8 +554,6 @@ class ReconcileRun(Run):
         execute = partial(executor.execute, self._prepared)
         executions = Executions(facts, units, resolver, execute, self._only, self._fail_fast, executor.claims)
         if self._prepared.environment.is_preview:
-            from nyl.engine.execution.drivers.new_claims import probe_claims
-
             probe = partial(probe_claims, executor, self._prepared)
             executions = replace(executions, probe=probe, is_preview=True)
         for agenda in alternate_agendas(inspections, executions):
@@ -566,8 +564,6 @@ class ReconcileRun(Run):
         names = self._work.resolver.recheckable()
         if not names:
             return False
-        from nyl.engine.execution.drivers.rechecks import DueRechecks
-
         rechecks = DueRechecks(names, self._prepared, self._work.resolver, executor)
         # The lease must not expire during the checks, or another run would take it over.
         if not scheduler.extend_lease(rechecks.timeout, self._work.resolver.ledger):

@@ -18,7 +18,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -38,10 +37,11 @@ from nyl.project.loading.discovery import Discovery
 from nyl.project.units import RenderedUnit
 from nyl.state.model.refs import StateRefs
 from nyl.units.registry import DriverRegistry
-
-if TYPE_CHECKING:
-    from nyl.units.driver import Driver
-    from nyl.units.source_tree import SourceTree
+lazy from nyl.engine.commands.hook.push_secrets import clear_text_errors
+lazy from nyl.engine.prepare.environments.validation import kubernetes_errors, problems_of
+lazy from nyl.engine.prepare.units.declared_claims import claim_problems, declared_claimants
+lazy from nyl.units.driver import Driver
+lazy from nyl.units.source_tree import SourceTree
 
 _SUFFIXES = (".yaml", ".yml", ".json")
 _REF_FIELDS = (b"desiredRef", b"observedRef", b"coordinationRefPrefix")
@@ -157,9 +157,6 @@ class _PushCheck:
 
     def _check_project(self, found: _PushedProject) -> CheckedProject:
         """Run the checks of `nyl validate` on a pushed project, with the nyl.toml of its commit."""
-        from nyl.engine.prepare.environments.validation import kubernetes_errors, problems_of
-        from nyl.engine.prepare.units.declared_claims import claim_problems, declared_claimants
-
         tree = found.tree
         folder = found.tree.project_folder
         working_tree_config = self._working_tree_config(folder)
@@ -188,15 +185,11 @@ class _PushCheck:
             project = self._discovery(folder).partial_project(tree, config)  # omits invalid resources
         except NylError:
             return ()  # Validation reports the error if the push changes the project.
-        from nyl.engine.commands.hook.push_secrets import clear_text_errors
-
         objects = self._reader.objects
         remote_tips = {commit for pushed in self._push.refs if (commit := objects.resolve(pushed.old or ""))}
         return clear_text_errors(self._reader.repository, objects, project, self._files(tree), remote_tips)
 
     def _files(self, tree: CommitTree) -> SourceTree:
-        from nyl.units.source_tree import SourceTree
-
         return SourceTree(tree.entries, self._reader.objects.read_many, self._cache(tree.project_folder), tree.commit)
 
     def _driver_of(self, unit: RenderedUnit) -> Driver:

@@ -28,6 +28,7 @@ from nyl.project.editing.source_locks import LockMove, PinnedField, SourceLock
 from nyl.project.repositories import GitRepository
 from nyl.project.resources import Environment
 from nyl.project.units import RenderedUnit
+lazy from nyl.kubernetes.declared.source_locks import kubernetes_locks
 
 OPERATION = "update-source-locks"
 
@@ -169,8 +170,6 @@ def _all_locks(workspace: Workspace, target: str | None) -> list[SourceLock]:
         problems.add(error)
     try:
         if target is not None or project.kubernetes.resources:
-            from nyl.kubernetes.declared.source_locks import kubernetes_locks
-
             locks.update(kubernetes_locks(project, target))
     except NylError as error:
         problems.add(error)

@@ -6,8 +6,6 @@ For example, it reports a reference to an unknown unit, or a glob that matches n
 2. Check what the environments share, such as promotion paths, claims, GitHub workflows and policies.
 3. Unless the user selected environments, check the rest of the project: preview templates, units that no environment
    selects, and Kubernetes resources.
-
-Modules that only some projects need are imported inside functions, to keep start-up fast.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -41,6 +39,12 @@ from nyl.project.scaffold.workflow_check import github_files, workflow_warnings
 from nyl.project.units import RenderedUnit
 from nyl.units.inputs import SourceField
 from nyl.units.source_tree import SourceTree
+lazy from nyl.engine.discovery.missing_units import missing_unit_warnings
+lazy from nyl.engine.prepare.environments.policy_validation import policy_problems
+lazy from nyl.engine.prepare.environments.preview_templates import template_problems
+lazy from nyl.engine.prepare.environments.secrets_checks import secret_requests, sops_warnings
+lazy from nyl.engine.trees.validation import preview_errors, shared_object_errors
+lazy from nyl.units.admission import requested_variables
 
 
 def validate(workspace: Workspace, request: ValidateRequest) -> Report:
@@ -62,8 +66,6 @@ def validate(workspace: Workspace, request: ValidateRequest) -> Report:
     sections = _check_environments(project, environments, check, inputs)
     diagnostics = _shared_diagnostics(workspace, project, folder, check, inputs, commit)
     if project.policies:
-        from nyl.engine.prepare.environments.policy_validation import policy_problems
-
         checked = {name: units.values() for name, units in check.units.items()}
         diagnostics += tuple(policy_problems(project, inputs.content, checked, is_complete=checks_everything))
     if not checks_everything:
@@ -165,8 +167,6 @@ class InputCheck:
         driver_hook = getattr(unit.driver, "source_warnings", None)
         if driver_hook is None:
             return []
-        from nyl.units.admission import requested_variables
-
         secrets = requested_variables(unit.rendered.spec, self._workspace.secret_names)
         warnings = driver_hook(unit.rendered.spec, self.tree, self.content.rooted(source.path), secrets)
         return [replace(warning, unit=unit.name, location=unit.rendered.location) for warning in warnings]
@@ -235,8 +235,6 @@ def _target_errors(workspace: Workspace, project: Project, commit: str | None) -
     """
     has_several_targets = len(project.kubernetes.target_names()) > 1
     if has_several_targets or project.template_targets:
-        from nyl.engine.trees.validation import preview_errors, shared_object_errors
-
         return (*shared_object_errors(workspace, project, commit), *preview_errors(workspace, project, commit))
     return ()
 
@@ -271,8 +269,6 @@ def _missing_unit_warnings(
     """Warn about directories that a driver could deploy, such as a Terraform root module, but that have no unit."""
     if not analyzes_sources(units, workspace.driver_of):
         return ()
-    from nyl.engine.discovery.missing_units import missing_unit_warnings
-
     return tuple(missing_unit_warnings(workspace, project, inputs.tree, units))
 
 
@@ -299,8 +295,6 @@ def _selector_warning(environment: Environment) -> Diagnostic:
 def _sops_warnings(
     workspace: Workspace, project: Project, check: ProjectCheck, commit: str | None
 ) -> tuple[Diagnostic, ...]:
-    from nyl.engine.prepare.environments.secrets_checks import secret_requests, sops_warnings
-
     warnings = list[Diagnostic]()
     for name, units in check.units.items():
         warnings += sops_warnings(workspace, project.environments[name], secret_requests(units.values()), commit)
@@ -314,13 +308,10 @@ def _template_problems(
     workspace: Workspace, project: Project, inputs: InputCheck, commit: str | None
 ) -> Iterator[Diagnostic]:
     """Check each preview template by rendering *samples*, which are previews with made-up names."""
-    from nyl.engine.prepare.environments.preview_templates import template_problems
 
     def check_sample(preview: Environment, units: Iterable[CheckedUnit]) -> Iterator[Diagnostic]:
         yield from inputs.diagnostics(preview, units)
         if project.config.secrets.uses_sops:
-            from nyl.engine.prepare.environments.secrets_checks import secret_requests, sops_warnings
-
             # Skip the secrets whose key includes the sample's name, because a real preview has another name.
             requests = (request for request in secret_requests(units) if preview.name not in request.key)
             yield from sops_warnings(workspace, preview, requests, commit)

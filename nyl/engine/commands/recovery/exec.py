@@ -16,7 +16,6 @@ The driver interface calls the tool's command *native*, as in `NativeCommand` an
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import PurePath
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -44,9 +43,9 @@ from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.driver import ReceiptFacts
 from nyl.units.outcomes import Failed, NativeCommand
 from nyl.units.withheld import UnitOperation
-
-if TYPE_CHECKING:
-    from nyl.units.context import UnitContext
+lazy from nyl.units.commands.steps import interruption_reason
+lazy from nyl.units.context import UnitContext
+lazy from nyl.units.execution import native, runs_natively, state_version
 
 OPERATION = "exec"
 
@@ -203,9 +202,6 @@ def run_unit_tool(
 
     With `compares_state`, compare the version of the tool's state before and after, to set `is_unchanged`.
     """
-    from nyl.units.commands.steps import interruption_reason
-    from nyl.units.execution import native, state_version
-
     unit = recorded.unit
     document = recorded.document
     resolved = unit.resolved(document.unit.environment, document.resolved_spec)
@@ -249,8 +245,6 @@ def _has_saved_state(tool: NativeCommand, result: ToolResult) -> bool:
 
 
 def _supports_exec(workspace: Workspace, document: DesiredUnit) -> bool:
-    from nyl.units.execution import runs_natively
-
     driver = workspace.kinds.driver(document.unit.api_version, document.unit.kind)
     return runs_natively(driver, document.resolved_spec)
 

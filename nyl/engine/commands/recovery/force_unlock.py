@@ -6,7 +6,6 @@ takes no lease and records nothing in nyl's state.
 """
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -27,9 +26,7 @@ from nyl.state.model.lease import assess_lease
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.outcomes import Failed
 from nyl.units.withheld import UnitOperation
-
-if TYPE_CHECKING:
-    from nyl.units.context import UnitContext
+lazy from nyl.units.context import UnitContext
 
 OPERATION = "force-unlock"
 

@@ -1,7 +1,5 @@
 """`nyl state init`: create an environment's state."""
 
-from typing import TYPE_CHECKING
-
 import nyl
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -17,9 +15,7 @@ from nyl.state.model.coordination import stored_location
 from nyl.state.model.documents import StateRecord
 from nyl.state.storage.history_errors import started_over
 from nyl.state.store import StateStore
-
-if TYPE_CHECKING:
-    from nyl.state.init import InitRequest
+lazy from nyl.state.init import InitRequest
 
 
 def initialize_state(workspace: Workspace, name: str, author: Identity | None) -> Report:
@@ -71,8 +67,6 @@ def reinitialize_state(workspace: Workspace, name: str, author: Identity | None)
 
 
 def _init_request(workspace: Workspace, author: Identity | None) -> InitRequest:
-    from nyl.state.init import InitRequest
-
     return InitRequest(commit_identity(workspace, author), runner_name(workspace.environ), nyl.__version__)
 
 

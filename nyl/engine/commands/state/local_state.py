@@ -11,7 +11,6 @@ In the last two cases, a local backup ref keeps the commits. The report calls th
 """
 
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 import nyl
 from nyl.core.codes import Code
@@ -36,9 +35,7 @@ from nyl.state.model.refs import StateRefs
 from nyl.state.model.snapshot import RunRef
 from nyl.state.storage.writer import Committer
 from nyl.state.store import StateStore
-
-if TYPE_CHECKING:
-    from nyl.state.leasing.acquire import RunRequest
+lazy from nyl.state.leasing.acquire import RunRequest
 
 PUBLISH = "state-publish"
 RESET = "state-reset"

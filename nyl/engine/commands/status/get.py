@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
 from typing import Any
+lazy from graphlib import CycleError
 
 from msgspec import Struct
 
@@ -31,6 +32,10 @@ from nyl.state.model.promotions import PromotionRecord
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage import codec
 from nyl.units.images.artifacts import image_reference
+lazy from nyl.engine.prepare.derived.directories import DirectoryEdges
+lazy from nyl.engine.prepare.derived.resources import ResourceEdges
+lazy from nyl.engine.prepare.derived.sources import AnalyzedSources
+lazy from nyl.engine.promotion.status import summarize_record
 
 
 @dataclass(frozen=True)
@@ -195,7 +200,6 @@ def list_runs(workspace: Workspace, names: Sequence[str]) -> list[ListedRun]:
 
 def list_promotions(workspace: Workspace, names: Sequence[str], state_commit: str | None) -> list[Mapping[str, Any]]:
     """List the stored PromotionRecords, each with its `environment`, whether it is `applied`, and any `problem`."""
-    from nyl.engine.promotion.status import summarize_record
 
     def entry(name: str, snapshot: StateSnapshot, record: PromotionRecord) -> Mapping[str, Any]:
         summary = summarize_record(record, snapshot, environment_named(workspace, name))
@@ -224,10 +228,6 @@ def unit_graph(workspace: Workspace, name: str) -> UnitGraph:
     # Add the dependencies that drivers find in the units' source files: the directories of Terragrunt's `dependency`
     # blocks, and resources that a module reads, as with `terraform_remote_state`.
     if analyzes_sources(rendering.units.values(), workspace.driver_of):
-        from nyl.engine.prepare.derived.directories import DirectoryEdges
-        from nyl.engine.prepare.derived.resources import ResourceEdges
-        from nyl.engine.prepare.derived.sources import AnalyzedSources
-
         sources = AnalyzedSources(workspace.worktree, worktree_source_tree(workspace), workspace.driver_of, workspace)
         rendering = DirectoryEdges(sources).add(environment, rendering)
         rendering = ResourceEdges(sources).add(environment, rendering)
@@ -397,8 +397,6 @@ def _receipts(snapshot: StateSnapshot) -> Iterator[tuple[str, Receipt]]:
 
 def _in_dependency_order(producers: Mapping[str, set[str]]) -> tuple[str, ...]:
     """Sort producers before their consumers, or by name if there is a cycle."""
-    from graphlib import CycleError
-
     try:
         return dependency_order(producers)
     except CycleError:

@@ -14,6 +14,7 @@ from nyl.engine.run.survey import Survey
 from nyl.state.model.commit_message import has_source_override
 from nyl.state.model.documents import SourceOverride
 from nyl.state.storage.access import StateAccess
+lazy from nyl.engine.commands.incidents.incidents import with_incident
 
 
 def with_rollback_commands(
@@ -33,8 +34,6 @@ def with_rollback_commands(
     has_failed = _has_failed(survey, report)
     if not (has_failed or _may_be_rolling_back(survey, report.exit, override, store.access)):
         return report
-    from nyl.engine.commands.incidents.incidents import with_incident
-
     dead_run_commit = interrupted_commit(survey.snapshot, now)
     prepared, ledger = survey.prepared, survey.ledger
     return with_incident(

@@ -10,8 +10,6 @@ blocked. `_environment_report` takes four steps for each environment:
 3. Turn the survey into a report. Each warning or error has a *fix*, which often suggests a command.
 4. Add advice about rollbacks. If `prod` was rolled back, a fix must not suggest a plain `nyl reconcile`, which would
    deploy the broken version again. If a deployment has failed, offer the commands that roll it back.
-
-Modules that only some reports need are imported inside functions, to keep start-up fast.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -64,6 +62,9 @@ from nyl.state.model.documents import ObservedUnit
 from nyl.state.model.lease import dead_runs, unrecorded_breaks
 from nyl.state.model.snapshot import RunRef, StateSnapshot
 from nyl.state.storage.errors import NotInitialized
+lazy from nyl.engine.prepare.states.facts import with_authors
+lazy from nyl.engine.prepare.states.previews import describe_preview
+lazy from nyl.engine.promotion.status import with_promotions
 
 
 class _Runs(Struct, frozen=True):
@@ -103,8 +104,6 @@ def status(workspace: Workspace, request: StatusRequest) -> Report:
         invocation.states.set_batch(invocation.order)
     sections = tuple(_environment_report(invocation, name, request.revision) for name in invocation.order)
     if workspace.worktree.promotion_paths:
-        from nyl.engine.promotion.status import with_promotions
-
         sections = with_promotions(invocation.states, sections, request.revision, invocation.prepare)
     if request.with_authors:
         sections = _with_authors(invocation, sections)
@@ -114,8 +113,6 @@ def status(workspace: Workspace, request: StatusRequest) -> Report:
 
 
 def _with_authors(invocation: Invocation, sections: tuple[EnvironmentReport, ...]) -> tuple[EnvironmentReport, ...]:
-    from nyl.engine.prepare.states.facts import with_authors
-
     declared = invocation.workspace.worktree.environments
     names = [section.environment for section in sections if section.units]
     state_repositories = {name: invocation.states.store(declared[name]).access.repository for name in names}
@@ -128,8 +125,6 @@ def _activity(invocation: Invocation, request: StatusRequest) -> Activity:
     includes_previews = invocation.workspace.worktree.has_templates and request.selection.is_empty
     if not includes_previews:
         return activity
-    from nyl.engine.prepare.states.previews import describe_preview
-
     previews = list(invocation.states.readable_previews())
     failures = {preview.environment: stored_failures(preview) for preview in previews}
     return replace(activity, previews=tuple(map(describe_preview, previews)), failed_attestations=failures)

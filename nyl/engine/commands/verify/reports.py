@@ -22,6 +22,7 @@ from nyl.engine.rules.rollbacks.pause_messages import pause_warning, resume_step
 from nyl.project.resources import DriftRepair, Environment
 from nyl.project.units import ApprovalPolicy
 from nyl.state.model.documents import DesiredUnit, LifecycleState, Pause
+lazy from nyl.units.remedies import remedy
 
 _KEEP_CHANGE = "to keep the change, add it to the code"
 
@@ -104,8 +105,6 @@ def with_pause(environment_report: EnvironmentReport, environment: Environment, 
 
 def verify_failed(environment: str, unit: str, why: str) -> Diagnostic:
     """Return the error for a unit whose driver could not finish the verification."""
-    from nyl.units.remedies import remedy
-
     return Diagnostic(
         Code.VERIFY_FAILED,
         f"unit {unit} could not be verified: {why}",

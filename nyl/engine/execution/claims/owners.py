@@ -27,6 +27,7 @@ from nyl.state.model.documents import Claims, DesiredUnit, ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.claims import ClaimSource
 from nyl.units.outcomes import FailureCategory
+lazy from nyl.engine.prepare.states.previews import states_outside_checkout
 
 
 def owners_in_other_environments(states: States, environment: str) -> Mapping[str, ClaimIndex | NylError]:
@@ -36,8 +37,6 @@ def owners_in_other_environments(states: States, environment: str) -> Mapping[st
     declared = project.declared
     is_preview = environment in project.environments and project.environments[environment].is_preview
     if is_preview:
-        from nyl.engine.prepare.states.previews import states_outside_checkout
-
         # A pull request can hide an owner by editing or deleting its Environment. So also read the states that the
         # default branch declares, and those of the other previews. They are keyed by label, not by name.
         found = states_outside_checkout(states, environment)

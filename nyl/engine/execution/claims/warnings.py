@@ -5,7 +5,6 @@ another unit owns `db-b`, it warns about that conflict instead, unless the scrip
 """
 
 from collections.abc import Set
-from typing import TYPE_CHECKING
 
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
@@ -17,11 +16,8 @@ from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.engine.rules.executions.decision import DecisionStatus
 from nyl.engine.rules.resources import claims as rules
 from nyl.engine.rules.runs.ledger import Ledger
-
-if TYPE_CHECKING:
-    from nyl.engine.resolution.resolutions import Resolution
-    from nyl.engine.resolution.resolver import Resolver
-
+lazy from nyl.engine.resolution.resolutions import Resolution
+lazy from nyl.engine.resolution.resolver import Resolver
 
 _PLANNED = (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
 

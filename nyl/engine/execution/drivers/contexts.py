@@ -40,6 +40,7 @@ from nyl.units.outcomes import (
 )
 from nyl.units.streams import Sink
 from nyl.units.targets import TargetVariables
+lazy from nyl.units.context import private_folder
 
 
 class DriverContexts(Struct, frozen=True):
@@ -71,8 +72,6 @@ class DriverContexts(Struct, frozen=True):
         self, stack: ExitStack, unit: CheckedUnit, checkouts: UnitCheckouts, admitted: Admitted
     ) -> UnitContext | Failed:
         """Create a unit's checkouts in a slot, and return the driver's context, which is valid until `stack` closes."""
-        from nyl.units.context import private_folder
-
         slot = stack.enter_context(self.slots.slot())
         try:
             paths = slot.prepare(checkouts)
@@ -95,8 +94,6 @@ class DriverContexts(Struct, frozen=True):
     @contextmanager
     def for_exclude_block(self, unit: str, spec: Mapping[str, Any], checkouts: UnitCheckouts) -> Iterator[UnitContext]:
         """Prepare a slot in which Terragrunt evaluates an `exclude` block silently. Raises NylError or OSError."""
-        from nyl.units.context import private_folder
-
         targets = targets_of(self.invocation.workspace, self.environment, spec)
         admitted = self.admit(spec, targets)
         with self.slots.slot() as slot, private_folder() as temporary:

@@ -18,6 +18,7 @@ from nyl.units.driver import ReceiptFacts
 from nyl.units.images.spec import PinnedImage
 from nyl.units.outcomes import Failed, FailureCategory
 from nyl.units.remedies import IMAGE_DELETED
+lazy from nyl.units.images.presence import deleted_images
 
 
 def deleted_image_failure(
@@ -35,8 +36,6 @@ def deleted_image_failure(
     images = images_to_check(received, last_success.resolved_spec if last_success else {}, receipt.outputs)
     if not images:
         return None
-    from nyl.units.images.presence import deleted_images
-
     deleted = deleted_images(images, context)
     if not deleted:
         return None

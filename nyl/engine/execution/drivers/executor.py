@@ -59,11 +59,15 @@ from nyl.units.outcomes import (
     VerifyOutcome,
 )
 from nyl.units.withheld import Start, UnitOperation, database_warnings
+lazy from nyl.engine.execution.drivers.deleted_images import deleted_image_failure
+lazy from nyl.engine.execution.drivers.encrypted_files import guarded
+lazy from nyl.engine.execution.drivers.exclusions import excluded_dependency, excluded_teardown
+lazy from nyl.engine.execution.drivers.policies import PolicyCheck
+lazy from nyl.project.loading.discovery import Project
+lazy from nyl.units.execution import inspect, plan_teardown, recheck, tear_down, verify
 
 if TYPE_CHECKING:
-    from nyl.engine.execution.drivers.policies import PolicyCheck
     from nyl.engine.model.policies import PolicyResult
-    from nyl.project.loading.discovery import Project
 
 _WARNING_PREFIX = "nyl: warning: "
 
@@ -106,15 +110,13 @@ class UnitExecutor(Struct, frozen=True):
         allowed: Permission,
     ) -> Outcome:
         """Execute a unit if its plan is `allowed`. `document` has the unit's resolved spec and execution key."""
-        from nyl.engine.execution.drivers.deleted_images import deleted_image_failure
         from nyl.units.execution import execute, plan
 
         # A Terragrunt `exclude` block in one of this unit's consumers can exclude this unit too.
         if any(inputs.exclusion for inputs in prepared.inputs.values()):
-            from nyl.engine.execution.drivers.exclusions import excluded_dependency
-
-            if failed := excluded_dependency(self._contexts.for_exclude_block, prepared, unit.name):
-                return failed
+            exclusion = excluded_dependency(self._contexts.for_exclude_block, prepared, unit.name)
+            if exclusion:
+                return exclusion
         resolved = unit.resolved(self.environment, document.resolved_spec)
         checkouts = plan_checkouts(prepared.contents[unit.name], prepared.inputs[unit.name])
         policies = self.policies_of(unit, prepared.rendered.project)
@@ -144,8 +146,6 @@ class UnitExecutor(Struct, frozen=True):
         self, prepared: PreparedEnvironment, unit: CheckedUnit, spec: Mapping[str, Any], receipt: ReceiptFacts
     ) -> VerifyOutcome:
         """Report the attestations of a current unit again. `spec` is its resolved spec."""
-        from nyl.units.execution import recheck
-
         resolved = unit.resolved(self.environment, spec)
         checkouts = plan_checkouts(prepared.contents[unit.name], prepared.inputs[unit.name])
         self.invocation.workspace.progress(self.environment, f"checking {unit.name} again")
@@ -153,8 +153,6 @@ class UnitExecutor(Struct, frozen=True):
 
     def inspect(self, recorded: RecordedUnit, receipt: ReceiptFacts) -> InspectOutcome:
         """Check whether an uncertain execution was applied."""
-        from nyl.units.execution import inspect
-
         unit = recorded.unit
         resolved = unit.resolved(self.environment, recorded.document.resolved_spec)
         act = partial(inspect, unit.driver, resolved, receipt=receipt)
@@ -163,8 +161,6 @@ class UnitExecutor(Struct, frozen=True):
 
     def verify(self, recorded: RecordedUnit, receipt: ReceiptFacts) -> VerifyOutcome:
         """Check a deployed unit for drift."""
-        from nyl.units.execution import verify
-
         unit = recorded.unit
         resolved = unit.resolved(self.environment, recorded.document.resolved_spec)
         self.invocation.workspace.progress(self.environment, f"verifying {unit.name}")
@@ -180,21 +176,16 @@ class UnitExecutor(Struct, frozen=True):
         allowed: Permission,
     ) -> TeardownOutcome:
         """Tear down a recorded unit, if its plan is `allowed`."""
-        from nyl.units.execution import plan_teardown, tear_down
-
         unit = recorded.unit
         resolved = unit.resolved(document.unit.environment, document.resolved_spec)
         # If an earlier attempt has already destroyed a part of the unit, the policies do not check the rest.
         policies = None if recorded.is_partly_removed else self.policies_of(unit, document)
         # A Terragrunt `exclude` block can forbid a teardown, and may be newer than the deployed commit. So if a newer
         # commit, such as the one that a reconcile would deploy, still has the unit's directory, check the block there.
-        if recorded.present_day_directories:
-            from nyl.engine.execution.drivers.exclusions import excluded_teardown
-
-            if failed := excluded_teardown(
-                self._contexts.for_exclude_block, document, recorded.present_day_directories
-            ):
-                return failed
+        if recorded.present_day_directories and (
+            failed := excluded_teardown(self._contexts.for_exclude_block, document, recorded.present_day_directories)
+        ):
+            return failed
 
         def check_and_apply(context: UnitContext) -> TeardownOutcome:
             # If no newer commit has the directory, the driver checks the deployed commit's block instead.
@@ -219,8 +210,6 @@ class UnitExecutor(Struct, frozen=True):
         policies = self.invocation.load_policies()
         if policies is None:
             return None
-        from nyl.engine.execution.drivers.policies import PolicyCheck
-
         environment = self.invocation.workspace.worktree.environments[self.environment]
         if isinstance(subject, DesiredUnit):
             operation = "teardown"
@@ -401,8 +390,6 @@ class UnitExecutor(Struct, frozen=True):
         """Call `act`, end the unit's output, and collect its warnings and destroyed resources."""
         call: Callable[[UnitContext], OutcomeT | Failed] = act
         if encrypted := checkouts.encrypted_files(context.roots):  # files that the unit must not read
-            from nyl.engine.execution.drivers.encrypted_files import guarded
-
             call = partial(guarded, act, errors=encrypted, driver=unit.driver, operation=operation)
         # After a failure or an exception, show the output of setup steps such as `terraform init`. After a policy's
         # denial, omit that output, because it would bury the denial.

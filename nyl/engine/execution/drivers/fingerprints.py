@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import Any
+lazy from concurrent.futures import ThreadPoolExecutor
 
 from msgspec import Struct
 
@@ -37,6 +38,9 @@ from nyl.units.context import UnitContext
 from nyl.units.machine import machine_variables, proxy_warning
 from nyl.units.targets import TargetVariables
 from nyl.units.withheld import Advisor
+lazy from nyl.git.worktree.dot_git import metadata_outside
+lazy from nyl.units.commands.steps import fingerprint
+lazy from nyl.units.context import private_folder
 
 
 class Fingerprints(Struct):
@@ -67,10 +71,6 @@ class Fingerprints(Struct):
 
     def _evaluate(self, unit: CheckedUnit, argv: tuple[str, ...], spec: Mapping[str, Any]) -> str:
         """Check out the unit's files, and run the program there with the variables that the spec requests."""
-        from nyl.git.worktree.dot_git import metadata_outside
-        from nyl.units.commands.steps import fingerprint
-        from nyl.units.context import private_folder
-
         # The locale is not passed, because another runner's sort order or date format would change the execution key.
         machine = machine_variables(spec, self.runner_variables, with_locale=False)
         targets = self.targets_of(spec)
@@ -153,8 +153,6 @@ class KeyInputs(Struct, frozen=True):
         ahead = self._evaluable_early(units)
         if len(ahead) <= 1:
             return  # There is nothing to run in parallel.
-        from concurrent.futures import ThreadPoolExecutor
-
         with ThreadPoolExecutor(concurrency) as pool:
             futures = [pool.submit(self, unit, unit.rendered.spec) for unit in ahead]
             for future in futures:

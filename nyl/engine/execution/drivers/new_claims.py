@@ -31,11 +31,11 @@ from nyl.state.model.documents import Claims, DesiredUnit, ObservedUnit
 from nyl.units.claims import ABSENT
 from nyl.units.driver import Capability, ReceiptFacts
 from nyl.units.outcomes import Failed, FailureCategory, PlanOutcome
+lazy from nyl.engine.prepare.units.units import CheckedUnit
+lazy from nyl.units.context import UnitContext
 
 if TYPE_CHECKING:
     from nyl.engine.execution.drivers.executor import UnitExecutor
-    from nyl.engine.prepare.units.units import CheckedUnit
-    from nyl.units.context import UnitContext
 
 _ABORT_PLAN = Failed(FailureCategory.OWNERSHIP, retryable=True, message="only its claims were requested")
 """Returned from `context.check_claims`, so that the driver ends its plan as if its claims were refused."""

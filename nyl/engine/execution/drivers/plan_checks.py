@@ -11,7 +11,6 @@ outcome is then `LimitExceeded`, a subclass of `AwaitingApproval` that adds the 
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
@@ -23,9 +22,8 @@ from nyl.engine.rules.plans.volumes import removal_warnings
 from nyl.units.context import UnitContext, reset_checkout
 from nyl.units.driver import ResolvedUnit
 from nyl.units.outcomes import AwaitingApproval, Failed, FailureCategory, Planned, PlanOutcome, Removed, Succeeded
-
-if TYPE_CHECKING:
-    from nyl.engine.execution.drivers.policies import PolicyCheck
+lazy from nyl.engine.execution.drivers.policies import PolicyCheck
+lazy from nyl.units.execution import sanitized_plan
 
 
 def apply_with_submitted_plan[OutcomeT](
@@ -36,8 +34,6 @@ def apply_with_submitted_plan[OutcomeT](
     policies: PolicyCheck | None,
 ) -> OutcomeT | AwaitingApproval:
     """Run the driver with `apply`. The driver submits its plan to `context.check_plan`, which this function sets."""
-    from nyl.units.execution import sanitized_plan
-
     has_limits_or_policies = permission.needs_plan or permission.approved_digest or policies
     if not has_limits_or_policies:
         return apply()
@@ -122,8 +118,6 @@ def _with_text(
 
     Returns None if the driver has no `render_text`, or that function is faulty.
     """
-    from nyl.units.execution import sanitized_plan
-
     if not render_text:
         return None
 

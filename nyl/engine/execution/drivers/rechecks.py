@@ -17,6 +17,7 @@ from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.rules.promotions.attestations import driver_results
 from nyl.units.outcomes import Failed, VerifyOutcome
+lazy from nyl.units.remedies import remedy
 
 
 class DueRechecks(Struct, frozen=True):
@@ -54,8 +55,6 @@ class DueRechecks(Struct, frozen=True):
         return self.executor.recheck(self.prepared, self.prepared.units[name], spec, receipt)
 
     def _warning(self, name: str, failed: Failed) -> Diagnostic:
-        from nyl.units.remedies import remedy
-
         environment = self.prepared.name
         message = Sentence(f"unit {name} could not be checked again: ", failed.message)
         fix = Sentence(remedy(failed.message, failed.category), ", then run ", command("reconcile", environment))

@@ -16,7 +16,6 @@ import posixpath
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
-from typing import TYPE_CHECKING
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
@@ -35,9 +34,7 @@ from nyl.engine.prepare.units.checkouts import UnitCheckouts
 from nyl.engine.prepare.units.slot_pool import Slot
 from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.units.driver import ReceiptFacts
-
-if TYPE_CHECKING:
-    from nyl.units.context import UnitContext
+lazy from nyl.units.context import UnitContext
 
 _SHOWN = 20
 

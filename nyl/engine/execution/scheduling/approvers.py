@@ -36,6 +36,7 @@ from nyl.engine.rules.plans.approvers import (
     asserted_approver,
 )
 from nyl.git.config import Identity
+lazy from nyl.units.commands.project_programs import ProjectPrograms
 
 _LOOKUP_TIMEOUT_SECONDS = 30.0
 _LOOKUP_GRACE_SECONDS = 2.0
@@ -114,8 +115,6 @@ def _approver_sources(
 
 
 def _project_programs(workspace: Workspace, variables: Mapping[str, str]) -> Callable[[Sequence[str], float], bytes]:
-    from nyl.units.commands.project_programs import ProjectPrograms
-
     environ = {**workspace.environ, **variables}
     return ProjectPrograms(workspace.folder, environ, workspace.cancellation, _LOOKUP_GRACE_SECONDS)
 

@@ -12,7 +12,7 @@ import queue
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from datetime import timedelta
-from typing import TYPE_CHECKING
+lazy from concurrent.futures import Future, ThreadPoolExecutor
 
 from msgspec import Struct
 
@@ -22,10 +22,6 @@ from nyl.core.process.cancellation import CancellationToken
 from nyl.engine.execution.scheduling.agenda import AnyOutcome, Ended, Started
 from nyl.engine.model.events import Listener, UnitEnded, UnitStarted
 from nyl.units.outcomes import AwaitingApproval, Failed, Succeeded, Uncertain, Unknown
-
-if TYPE_CHECKING:
-    from concurrent.futures import Future
-
 
 _CANCEL_POLL_SECONDS = 0.2
 # The wait for more results is this share of the last push's duration, up to this many seconds.
@@ -61,8 +57,6 @@ class Dispatcher:
     def __init__(self, slots: int, clock: Clock, listener: Listener) -> None:
         self._clock = clock
         self._listener = listener
-        from concurrent.futures import ThreadPoolExecutor
-
         self._pool = ThreadPoolExecutor(slots, thread_name_prefix="nyl-slot")
         self._pending_futures: dict[str, Future[None]] = {}
         self._results: queue.SimpleQueue[Ended | Evaluated] = queue.SimpleQueue()

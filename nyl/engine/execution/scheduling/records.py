@@ -40,6 +40,8 @@ from nyl.state.model.documents import (
 )
 from nyl.state.model.former_names import former_names
 from nyl.units.outcomes import Failed, Succeeded, Uncertain
+lazy from nyl.core.masking import secret_ranges
+lazy from nyl.units.admission import requested_variables
 
 
 class RunFacts(Struct, frozen=True):
@@ -73,8 +75,6 @@ class RunFacts(Struct, frozen=True):
         secrets = self.secret_values()
         if not secrets:
             return {}
-        from nyl.core.masking import secret_ranges
-
         return secret_ranges(values, secrets)
 
     @classmethod
@@ -151,8 +151,6 @@ def receipt_checkpoint(
     `is_inspected` means that the driver has only found that an earlier run's uncertain execution was applied. That run
     may have had other secrets, so the receipt then gets no secret versions.
     """
-    from nyl.units.admission import requested_variables
-
     declared = unit.rendered.outputs
     public_names = {name for name, output in declared.items() if not output.sensitive}
     outputs = {name: value for name, value in outcome.outputs.items() if name in public_names}

@@ -29,6 +29,7 @@ from nyl.project.loading.discovery import Project
 from nyl.project.loading.resource_files import SUFFIXES
 from nyl.project.resources import Environment
 from nyl.project.unreadable import Unreadable, UnreadableCause
+lazy from nyl.project.parsing.envelope_scan import content_size, encoding_problem, skipped_documents, syntax_problem
 
 _NYL_API_VERSION = re.compile(rb"\.nyl\\?/v\d")
 """Matches the `.nyl/v1` in `units.gitops.nyl/v1`, also if the slash is escaped, as JSON allows."""
@@ -54,8 +55,6 @@ def unreadable_warnings(
 
 def documents_behind(link: Unreadable, project: Project, root: Path) -> tuple[Unreadable, ...] | None:
     """Return the documents behind a link that the project does not load, or None if its files are unavailable."""
-    from nyl.project.parsing.envelope_scan import skipped_documents
-
     root = root.resolve()
     target = Path(os.path.realpath(root / link.location.file))
     if not target.is_relative_to(root) or not os.path.lexists(target):
@@ -127,8 +126,6 @@ class CommitFiles:
 
     def unreadable(self, file: str, before: CommitFiles) -> Unreadable | None:
         """Check a file that declared a resource in `before`. Return None if it was deleted or still parses."""
-        from nyl.project.parsing.envelope_scan import syntax_problem
-
         link = next((link for link in self.links if link.covers(file)), None)
         if link is not None or not self.project.reads(file):
             return link
@@ -145,8 +142,6 @@ class CommitFiles:
         the text, a file that was encoded before counts only if it has grown by enough to hold a declaration. A new or
         newly encoded file without decoded text always counts.
         """
-        from nyl.project.parsing.envelope_scan import content_size
-
         for file in self.project.files:
             previous = before.listing.find(file) if before else None
             if previous == self.listing[file]:
@@ -203,8 +198,6 @@ class CommitFiles:
     @cached_property
     def _decoded_texts(self) -> Mapping[str, bytes]:
         """The filtered files that the working tree has in decoded form, as after `git-crypt unlock`."""
-        from nyl.project.parsing.envelope_scan import encoding_problem
-
         workspace = self._workspace
         texts = {}
         for file in self.filters:
@@ -219,8 +212,6 @@ class CommitFiles:
         return texts
 
     def _unreadable_if_encoded(self, file: str) -> Unreadable | None:
-        from nyl.project.parsing.envelope_scan import encoding_problem
-
         if file in self.filters:
             return _filtered_file(file, self.filters[file])
         problem = encoding_problem(self._stored_bytes(file))

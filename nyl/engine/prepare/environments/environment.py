@@ -40,6 +40,8 @@ from nyl.project.resources import Environment, EnvironmentSource
 from nyl.project.templating.units import Rendering
 from nyl.units.completion import Expansion
 from nyl.units.source_project import SourceProject
+lazy from nyl.engine.prepare.derived.directories import DirectoryEdges
+lazy from nyl.engine.prepare.derived.sources import AnalyzedSources
 
 
 class RenderedEnvironment(Struct, frozen=True):
@@ -201,9 +203,6 @@ def render_environment(
     revision_resolver = None
     # If a unit refers to another unit's directory, as in a Terragrunt `dependency` block, add that dependency.
     if has_directory_dependencies(rendering, workspace.driver_of):
-        from nyl.engine.prepare.derived.directories import DirectoryEdges
-        from nyl.engine.prepare.derived.sources import AnalyzedSources
-
         analysis = AnalyzedSources.at(workspace, project, source.commit)
         directory_edges = DirectoryEdges(analysis)
         rendering = directory_edges.add(environment, rendering)

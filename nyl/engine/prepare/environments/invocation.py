@@ -50,9 +50,10 @@ from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.project.units import RenderedUnit
 from nyl.state.model.promotions import PromotionRecord
+lazy from nyl.engine.prepare.environments.policies import PolicySet
+lazy from nyl.engine.prepare.units.slot_pool import slot_pool
 
 if TYPE_CHECKING:
-    from nyl.engine.prepare.environments.policies import PolicySet
     from nyl.engine.prepare.units.slot_pool import SlotPool
 
 _MAX_PROMOTION_RETRIES = 4
@@ -114,8 +115,6 @@ class Invocation(Struct, dict=True):
         with suppress(NylError):
             if not has_base and not workspace.project_at(commit).policies:
                 return None
-        from nyl.engine.prepare.environments.policies import PolicySet
-
         return PolicySet(workspace, commit, self.base_branch, default_tip)
 
     def _newer_tip_with_policies(self, commit: str) -> str | None:
@@ -153,8 +152,6 @@ class Invocation(Struct, dict=True):
         if self._slots is not None:
             yield self._slots
             return
-        from nyl.engine.prepare.units.slot_pool import slot_pool
-
         try:
             with slot_pool(self.slot_count, self.workspace.environ) as self._slots:
                 yield self._slots

@@ -1,6 +1,8 @@
 """Find the units whose plan can change without a commit, and without a change of the units that they refer to."""
 
 from nyl.engine.prepare.environments.environment import PreparedEnvironment
+lazy from nyl.kubernetes.declared.declarations import target_document, written_bindings
+lazy from nyl.units.publication.driver import KubernetesPublicationDriver
 
 
 def units_with_outside_inputs(prepared: PreparedEnvironment) -> frozenset[str]:
@@ -23,9 +25,6 @@ def _has_outside_inputs(prepared: PreparedEnvironment, name: str) -> bool:
 
 def _completes_from_outside(prepared: PreparedEnvironment, name: str) -> bool:
     """A publication pins its charts and other repositories, but not its own branch. Other drivers may read anything."""
-    from nyl.kubernetes.declared.declarations import target_document, written_bindings
-    from nyl.units.publication.driver import KubernetesPublicationDriver
-
     unit = prepared.units[name]
     if not isinstance(unit.driver, KubernetesPublicationDriver):
         return True

@@ -8,7 +8,6 @@ separate.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
@@ -26,10 +25,8 @@ from nyl.project.loading.discovery import Project
 from nyl.project.loading.environments import build_preview
 from nyl.project.resources import Environment, EnvironmentTemplate
 from nyl.state.model.documents import Data
-
-if TYPE_CHECKING:
-    from nyl.units.source_tree import SourceTree
-
+lazy from nyl.units.commands.named_files import NamedFiles, without_verify
+lazy from nyl.units.source_tree import SourceTree
 
 _SAMPLE_SUFFIXES = ("sample-1", "sample-2")
 _CLAIM_OR_DESELECT = (
@@ -171,8 +168,6 @@ def _is_separate(
 
 
 def _read_steps(spec: Data, content: CommitContent, tree: SourceTree) -> Steps:
-    from nyl.units.commands.named_files import NamedFiles, without_verify
-
     declared = sorted(content.selected_paths(spec.get("files", ())))
     # A variable in an imported file may merely tag a shared resource.
     files = NamedFiles(without_verify(spec), tree, content.folder, declared, follows_imports=False)

@@ -14,6 +14,7 @@ from nyl.engine.model.unit_graph import cycles_of
 from nyl.engine.prepare.units.checks import KnownUnits, UnitLookup
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, EvidenceLevel, PromotionPath
+lazy from nyl.project.parsing.values import ValidatedResource, resource_error
 
 
 def path_errors(project: Project, environments: Set[str], units_of: UnitLookup) -> Iterator[NylError]:
@@ -88,8 +89,6 @@ def _spec_error(
     code: Code = Code.PROMOTION_INVALID,
 ) -> NylError:
     """Return an error located at `pointer` in the resource's spec."""
-    from nyl.project.parsing.values import ValidatedResource, resource_error
-
     line_of = partial(project.resource_line, resource.location)
     subject = ValidatedResource(f"{type(resource).__name__} {resource.name}", resource.location.file, line_of)
     return resource_error(subject, f"/spec{pointer}", problem, fix, code)

@@ -28,6 +28,7 @@ from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, PromotionPath
 from nyl.state.model.promotions import PromotionRecord
 from nyl.state.model.snapshot import StateSnapshot
+lazy from nyl.engine.rules.promotions.versions import records_of
 
 
 class Promotions(Struct, frozen=True):
@@ -114,8 +115,6 @@ def with_renamed_path(
     path = source_path(project, environment)
     if path is None or path.name in records:
         return records
-    from nyl.engine.rules.promotions.versions import records_of
-
     under_earlier_names = records_of(path, records.values(), project.promotion_paths)  # newest first
     if not under_earlier_names:
         return records

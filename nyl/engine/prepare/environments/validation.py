@@ -38,11 +38,16 @@ from nyl.project.templating.units import Rendering
 from nyl.project.units import RenderedUnit
 from nyl.units.completion import Expansion
 from nyl.units.driver import Driver
+lazy from nyl.engine.prepare.derived.directories import DirectoryEdges
+lazy from nyl.engine.prepare.derived.resources import ResourceEdges
+lazy from nyl.engine.prepare.derived.sources import AnalyzedSources
+lazy from nyl.engine.prepare.repository.state_refs import StateBranches
+lazy from nyl.engine.prepare.repository.workspace import Workspace
+lazy from nyl.engine.prepare.repository.worktree_sources import worktree_source_tree
+lazy from nyl.kubernetes.declared.declarations import declared_target
+lazy from nyl.kubernetes.declared.validation import kubernetes_problems
 
 if TYPE_CHECKING:
-    from nyl.engine.prepare.derived.directories import DirectoryEdges
-    from nyl.engine.prepare.derived.resources import ResourceEdges
-    from nyl.engine.prepare.repository.workspace import Workspace
     from nyl.units.source_tree import SourceTree
 
 DriverOf = Callable[[RenderedUnit], Driver]
@@ -107,8 +112,6 @@ class ProjectCheck:
     @classmethod
     def of_worktree(cls, workspace: Workspace, *, infers_resource_dependencies: bool = True) -> Self:
         """Return the check that finds all dependencies in the working tree, and may fetch for that."""
-        from nyl.engine.prepare.repository.worktree_sources import worktree_source_tree
-
         tree = partial(worktree_source_tree, workspace)
         project, folder = workspace.worktree, workspace.project_folder
         infers = infers_resource_dependencies
@@ -221,17 +224,12 @@ class ProjectCheck:
 
     @cached_property
     def _directory_edges(self) -> DirectoryEdges:
-        from nyl.engine.prepare.derived.directories import DirectoryEdges
-        from nyl.engine.prepare.derived.sources import AnalyzedSources
-
         assert self._tree is not None
         sources = AnalyzedSources(self._project, self._tree(), self._driver_of, self._workspace, self._repository)
         return DirectoryEdges(sources)
 
     @cached_property
     def _resource_edges(self) -> ResourceEdges:
-        from nyl.engine.prepare.derived.resources import ResourceEdges
-
         return ResourceEdges(self._directory_edges.sources)
 
     def _known_units(self, name: str) -> KnownUnits | None:
@@ -270,17 +268,12 @@ def kubernetes_errors(project: Project, repository: Repository, tree: WholeTree)
     """Return the errors in a project's Kubernetes resources that can be found statically."""
     if project.kubernetes.is_empty:  # Other projects skip the slow import below.
         return ()
-    from nyl.kubernetes.declared.validation import kubernetes_problems
-
     project_url = own_place(repository)
     return (*kubernetes_problems(project, project_url, tree), *_state_branch_errors(project, repository))
 
 
 def _state_branch_errors(project: Project, repository: Repository) -> Iterator[Diagnostic]:
     """Yield an error for each DeploymentTarget that would publish to a branch that conflicts with a state branch."""
-    from nyl.engine.prepare.repository.state_refs import StateBranches
-    from nyl.kubernetes.declared.declarations import declared_target
-
     branches = StateBranches.of(project.environments.values(), repository)
     for name in project.kubernetes.target_names():
         with suppress(NylError):  # `kubernetes_problems` reports invalid targets

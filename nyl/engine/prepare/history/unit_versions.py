@@ -35,6 +35,9 @@ from nyl.project.templating.units import Rendering
 from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import DesiredUnit
 from nyl.state.model.former_names import former_names
+lazy from nyl.engine.prepare.derived.directories import DirectoryEdges
+lazy from nyl.engine.prepare.derived.resources import ResourceEdges
+lazy from nyl.engine.prepare.derived.sources import AnalyzedSources
 
 SEARCH_DEPTH = 100
 """How many commits of one history are searched for a substitute for a lost commit."""
@@ -134,10 +137,6 @@ class UnitVersions:
         workspace = self._workspace
         if not analyzes_sources(units.values(), workspace.driver_of):
             return units
-        from nyl.engine.prepare.derived.directories import DirectoryEdges
-        from nyl.engine.prepare.derived.resources import ResourceEdges
-        from nyl.engine.prepare.derived.sources import AnalyzedSources
-
         project = workspace.partial_project_at(commit)
         environment = self._environment_in(project)
         assert environment is not None

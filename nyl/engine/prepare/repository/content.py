@@ -15,6 +15,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import takewhile
 
 from msgspec import Struct
+lazy import bracex
+lazy from pathspec import PathSpec
 
 from nyl.core.cache import Cache
 from nyl.core.codes import Code
@@ -233,8 +235,6 @@ class CommitContent(Struct, frozen=True):
         """Return a glob's patterns. Braces are literal if the glob matches as written, as for a directory `{a,b}`."""
         if "{" not in glob or any(self._matching_paths(self.rooted(glob))):
             return [self.rooted(glob)]
-        import bracex
-
         try:
             alternatives = bracex.expand(glob, keep_escapes=True, limit=_MAX_ALTERNATIVES)
         except bracex.ExpansionLimitException:
@@ -314,8 +314,6 @@ def _may_match_inside(pattern: Sequence[str], folder: Sequence[str]) -> bool:
         return True
     if pattern[0] == "**":
         return _may_match_inside(pattern[1:], folder) or _may_match_inside(pattern, folder[1:])
-    from pathspec import PathSpec
-
     # Patterns have .gitignore syntax. This compares only the first segments.
     matches = PathSpec.from_lines("gitignore", ["/" + pattern[0]]).match_file(folder[0])
     return matches and _may_match_inside(pattern[1:], folder[1:])

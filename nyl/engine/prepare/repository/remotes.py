@@ -38,6 +38,7 @@ from nyl.git.remote.ref_search import WatchingRemote, search_refs
 from nyl.git.remote.remotes import Remote
 from nyl.git.shallow import FULL_DEPTH
 from nyl.git.worktree.clones import Clones
+lazy from nyl.git.remote.mirrors import mirror
 
 _BRANCHES = "refs/heads/"
 _TAGS = "refs/tags/"
@@ -80,8 +81,6 @@ class SourceRemote:
         if url is None:
             self.refs = own_remote(workspace)
         else:
-            from nyl.git.remote.mirrors import mirror
-
             self.refs = mirror(workspace.repository, workspace.cache_folder, url)
         if workspace.is_local and isinstance(self.refs, Remote):
             self.refs = Offline(self.refs, is_mirror=url is not None)

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.project.config import SecretsProviderKind
 from nyl.project.secrets import SecretsProvider, secrets_provider
+lazy from nyl.units.commands.project_programs import ProjectPrograms
 
 
 def secrets_name(workspace: Workspace, environment: str) -> str:
@@ -39,8 +40,6 @@ def project_secrets(workspace: Workspace, environment: str | None = None) -> Sec
         environ = {**environ, "NYL_ENVIRONMENT": scope}
 
     def run(argv: Sequence[str], seconds: float) -> bytes:
-        from nyl.units.commands.project_programs import ProjectPrograms
-
         return ProjectPrograms(workspace.folder, environ, workspace.cancellation)(argv, seconds)
 
     provider = secrets_provider(config, workspace.folder, environ, run, workspace.repository)

@@ -14,7 +14,6 @@ from collections.abc import Mapping
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path, PurePosixPath
-from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 
@@ -44,12 +43,13 @@ from nyl.project.resources import Environment
 from nyl.project.secrets import SecretsProvider
 from nyl.project.units import RenderedUnit
 from nyl.units.registry import DriverRegistry
-
-if TYPE_CHECKING:
-    from nyl.engine.rules.resources.claims import Declarations
-    from nyl.state.model.documents import UnitIdentity
-    from nyl.state.model.snapshot import StateSnapshot
-    from nyl.units.driver import Driver
+lazy from nyl.engine.prepare.repository.state_commits import reject_state_commit
+lazy from nyl.engine.rules.resources.claims import Declarations
+lazy from nyl.project.scaffold.existing_workflows import secret_variables as secret_names_in
+lazy from nyl.project.scaffold.workflow_check import github_files
+lazy from nyl.state.model.documents import UnitIdentity
+lazy from nyl.state.model.snapshot import StateSnapshot
+lazy from nyl.units.driver import Driver
 
 
 class _Place(Struct, frozen=True):
@@ -223,9 +223,6 @@ class Workspace:
         reference = self.environ.get("GITHUB_WORKFLOW_REF")
         if not reference:
             return set()
-        from nyl.project.scaffold.existing_workflows import secret_variables as secret_names_in
-        from nyl.project.scaffold.workflow_check import github_files
-
         names = secret_names_in(github_files(self.root), reference)
         # The checkout can be another commit than the one whose workflow runs.
         if self.environ.get("GITHUB_WORKFLOW_SHA") != self.head:
@@ -238,8 +235,6 @@ class Workspace:
         commit = self.environ.get("GITHUB_WORKFLOW_SHA")
         if not commit:
             return {}
-        from nyl.project.scaffold.workflow_check import github_files
-
         with suppress(NylError):
             if self.objects.resolve(commit):
                 return github_files(CommitTree(self.objects, commit, "", self.listing(commit)))
@@ -381,8 +376,6 @@ class Workspace:
     def check_project_at(self, commit: str) -> None:
         """Raise NYL-PROJECT-MISSING for a commit without the project, and NYL-PATH-REFUSED as `folder_at`."""
         if not self.has_project_at(commit):
-            from nyl.engine.prepare.repository.state_commits import reject_state_commit
-
             # A commit of nyl's state gets its own error, because it must not be edited as the fix below advises.
             reject_state_commit(self.objects, commit, Code.PROJECT_MISSING)
             path = _config_file_in(self.folder_at(commit))

@@ -34,6 +34,7 @@ from nyl.state.model.documents import Data
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.fetcher import RefPatterns, StateFetcher
 from nyl.state.store import StateParts, StateStore
+lazy from nyl.git.remote.mirrors import mirror, persistent_mirror
 
 _WILDCARD_LOCATION = StateLocation.usual("*")
 """The default location with a wildcard for the environment, as in `refs/heads/nyl/*/desired`."""
@@ -100,8 +101,6 @@ class States(Struct, dict=True):
         url = _push_url(location)
         if url is None:
             return self._open(environment, location, own_remote(workspace))
-        from nyl.git.remote.mirrors import mirror
-
         # A state in another repository is fetched into a separate local repository, its mirror.
         return self._open(environment, location, mirror(workspace.repository, workspace.cache_folder, url))
 
@@ -113,8 +112,6 @@ class States(Struct, dict=True):
         workspace = self.workspace
         url = _push_url(location)
         if url is not None:
-            from nyl.git.remote.mirrors import persistent_mirror
-
             # This mirror is outside the cache, because unpublished work must survive clearing the cache.
             origin: RefStore = persistent_mirror(workspace.repository, workspace.cache_folder, url)
         else:

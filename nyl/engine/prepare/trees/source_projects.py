@@ -10,7 +10,6 @@ environment whose secrets are used. If all environments have the same secrets, i
 from contextlib import suppress
 from functools import partial
 from threading import Lock
-from typing import TYPE_CHECKING
 
 from nyl.core.structs import replace
 from nyl.engine.prepare.repository.secret_providers import project_secrets, secrets_scope
@@ -19,15 +18,22 @@ from nyl.git.config import Identity
 from nyl.git.project_remote import own_place, project_url
 from nyl.project.loading.discovery import Project
 from nyl.units.source_project import Incarnation, SourceProject
-
-if TYPE_CHECKING:
-    from nyl.engine.prepare.derived.resources import ResourceEdges
-    from nyl.kubernetes.declared.session import RenderSession
-    from nyl.kubernetes.inputs.sources import CarryFiles
-    from nyl.kubernetes.model.index import Index, OwnerPlace
-    from nyl.kubernetes.model.resources import DeploymentTarget, Publication
-    from nyl.kubernetes.publication.branch import PublishedFolder
-    from nyl.kubernetes.publication.branch_push import CommitAuthor
+lazy from nyl.engine.prepare.derived.resources import ResourceEdges
+lazy from nyl.engine.prepare.derived.sources import AnalyzedSources
+lazy from nyl.engine.prepare.trees.owner import check_published_project, find_owner, owner_place
+lazy from nyl.engine.prepare.trees.publications import (
+    commit_session,
+    open_carry_files,
+    open_publication,
+    peek_publication,
+)
+lazy from nyl.git.config import comparable_url, shared_url
+lazy from nyl.kubernetes.declared.session import RenderOptions, RenderSession
+lazy from nyl.kubernetes.inputs.sources import CarryFiles
+lazy from nyl.kubernetes.model.index import Index, OwnerPlace
+lazy from nyl.kubernetes.model.resources import DeploymentTarget, Publication
+lazy from nyl.kubernetes.publication.branch import PublishedFolder
+lazy from nyl.kubernetes.publication.branch_push import CommitAuthor
 
 
 class SourceProjects:
@@ -52,9 +58,6 @@ class SourceProjects:
 
     def resource_edges(self, project: Project, commit: str) -> ResourceEdges:
         """Return the analysis that infers dependencies from a commit's files, as from `terraform_remote_state`."""
-        from nyl.engine.prepare.derived.resources import ResourceEdges
-        from nyl.engine.prepare.derived.sources import AnalyzedSources
-
         edges = self._resource_edges.get(commit)
         # The project at a commit changes when a preview is added to it.
         if edges is None or edges.project is not project:
@@ -92,9 +95,6 @@ class SourceProjects:
         return None if head is None else self.at(head, environment=secrets_from)
 
     def _open_session(self, commit: str, secrets_from: str | None) -> RenderSession:
-        from nyl.engine.prepare.trees.publications import commit_session, open_carry_files
-        from nyl.kubernetes.declared.session import RenderOptions
-
         with self._sessions_lock:  # parallel units call this concurrently
             if not self._workspace.project_at(commit).config.helm_repositories:
                 secrets_from = None  # No chart needs a secret, so all environments can share one session.
@@ -109,52 +109,36 @@ class SourceProjects:
 
     def _open_publication(self, publication: Publication) -> PublishedFolder:
         """Fetch the published manifests on every call. `_peek_publication` fetches them at most once per command."""
-        from nyl.engine.prepare.trees.publications import open_publication
-
         return open_publication(self._workspace, publication, offline=False)
 
     def _peek_publication(self, publication: Publication) -> PublishedFolder | None:
         """Return the published manifests for reuse in a render, or None with --local or if the fetch takes too long."""
-        from nyl.engine.prepare.trees.publications import peek_publication
-
         return peek_publication(self._workspace, publication)
 
     def _branch_lock(self, publication: Publication) -> Lock:
         """Return the lock that keeps this process's units from pushing to the same branch concurrently."""
-        from nyl.git.config import comparable_url
-
         other_repository = publication.repository  # None if the branch is in the project's repository.
         url = other_repository.pushed_to if other_repository else own_place(self._workspace.repository)
         return self._branch_locks.setdefault((comparable_url(url), publication.revision), Lock())
 
     def _own_url(self) -> str | None:
         """Return the project's URL without credentials, in a form that is the same in every clone."""
-        from nyl.git.config import shared_url
-
         url = project_url(self._workspace.repository)
         return shared_url(url) if url else None
 
     def _committer(self) -> CommitAuthor:
-        from nyl.kubernetes.publication.branch_push import CommitAuthor
-
         identity = commit_identity(self._workspace, self._author)
         return CommitAuthor(identity, self._workspace.clock.now().epoch_seconds)
 
     def _look_up_incarnation(self, index: Index) -> Incarnation:
         """Look up the incarnation of the unit that published `index`. The result has whether it still exists."""
-        from nyl.engine.prepare.trees.owner import find_owner
-
         return find_owner(self._workspace, index)
 
     def _check_project(self, target: DeploymentTarget, published: PublishedFolder) -> None:
         """Raise NYL-TREE-FOREIGN if another project published these manifests."""
-        from nyl.engine.prepare.trees.owner import check_published_project
-
         check_published_project(self._workspace, target, published)
 
     def _state_of(self, environment: str) -> OwnerPlace | None:
         """Return the repository, ref and path of an environment's state, which published manifests record."""
-        from nyl.engine.prepare.trees.owner import owner_place
-
         declared = self._workspace.worktree.environments.get(environment)
         return owner_place(self._workspace, declared.state) if declared else None

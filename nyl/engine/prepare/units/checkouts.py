@@ -16,7 +16,6 @@ import os
 import posixpath
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path, PurePosixPath
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -31,10 +30,8 @@ from nyl.git.attributes import ATTRIBUTES_FILE, FilteredContents, FilteredFiles,
 from nyl.git.trees import paths_under
 from nyl.git.worktree.clones import UnavailableSubmodule
 from nyl.project.config import FILE_NAME
-
-if TYPE_CHECKING:
-    from nyl.git.worktree.dot_git import Clone
-    from nyl.units.driver import Driver
+lazy from nyl.git.worktree.dot_git import Clone
+lazy from nyl.units.driver import Driver
 
 
 class CheckoutRequest(Struct, frozen=True):

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from functools import cache
 from operator import attrgetter
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from nyl.core.canonical import digest
 from nyl.core.diagnostics import Diagnostic, NylError, Problems
@@ -23,9 +23,7 @@ from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import Claims, Data
 from nyl.units.claims import ABSENT, ClaimSource, ClaimsResources
 from nyl.units.driver import Driver
-
-if TYPE_CHECKING:
-    from nyl.units.source_tree import SourceTree
+lazy from nyl.units.source_tree import SourceTree
 
 
 def declared_claimants(

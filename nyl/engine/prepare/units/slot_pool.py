@@ -18,10 +18,12 @@ from msgspec import Struct
 
 from nyl.engine.prepare.repository.content import MAIN
 from nyl.engine.prepare.units.checkouts import CheckoutRequest, UnitCheckouts
+lazy from nyl.core.process.scratch import scratch_folder
+lazy from nyl.git.worktree.inotify import Watch
+lazy from nyl.git.worktree.scans import remove
 
 if TYPE_CHECKING:
     from nyl.git.worktree.checkouts import ReusableCheckout
-    from nyl.git.worktree.inotify import Watch
 
 
 _MIN_FREE_BYTES = 64 << 20
@@ -34,8 +36,6 @@ def slot_pool(count: int, environ: Mapping[str, str]) -> Iterator[SlotPool]:
     with ExitStack() as stack:
 
         def make_folder() -> Path:
-            from nyl.core.process.scratch import scratch_folder
-
             return stack.enter_context(scratch_folder("slots"))
 
         pool = SlotPool(make_folder, count, environ)
@@ -102,8 +102,6 @@ class Slot(Struct):
 
     def _reset_empty_directory(self, project_folder: str) -> Path:
         """Recreate the directory that replaces a checkout for a source from which the unit needs no files."""
-        from nyl.git.worktree.scans import remove
-
         root = self.folder / "empty"
         if os.path.lexists(root):
             remove(root)

@@ -20,9 +20,10 @@ from nyl.project.units import RenderedUnit, UnitAddress
 from nyl.units.admission import secret_keys
 from nyl.units.driver import Capability, Driver, RecoveryPolicy, ResolvedUnit
 from nyl.units.inputs import Inputs
+lazy from nyl.units.source_analysis import SourceAnalysis
 
 if TYPE_CHECKING:
-    from nyl.units.source_analysis import AnalyzesSource, SourceAnalysis
+    from nyl.units.source_analysis import AnalyzesSource
     from nyl.units.source_project import SourceProject
 
 

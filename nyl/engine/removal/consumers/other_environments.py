@@ -34,6 +34,8 @@ from nyl.project.resources import Environment
 from nyl.project.units import UnitAddress
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, Producer
 from nyl.state.model.snapshot import StateSnapshot
+lazy from nyl.engine.prepare.derived.directories import DirectoryEdges
+lazy from nyl.engine.prepare.derived.sources import AnalyzedSources
 
 
 class _ProjectStates(Struct, frozen=True):
@@ -171,9 +173,6 @@ class OtherEnvironments:
         environments = self._others_with_directory_dependencies(project)
         if not environments:
             return
-        from nyl.engine.prepare.derived.directories import DirectoryEdges
-        from nyl.engine.prepare.derived.sources import AnalyzedSources
-
         directory_dependencies = DirectoryEdges(AnalyzedSources.at(workspace, project, commit))
         directory = readers.resolved_directory(desired, workspace, commit)
         for environment in environments:

@@ -42,6 +42,7 @@ from nyl.engine.rules.resources.attempts import may_exist, producers_of
 from nyl.engine.rules.runs.ledger import Edits, Ledger
 from nyl.project.units import DeletionPolicy, is_forward_only
 from nyl.state.model.documents import DesiredUnit, LifecycleState
+lazy from nyl.engine.removal.evidence.removal_evidence import deletion_policies
 
 
 class CheckedRemovals(Struct, frozen=True):
@@ -114,8 +115,6 @@ def _last_declared_policies(
     workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger, documents: Collection[DesiredUnit]
 ) -> dict[str, DeletionPolicy]:
     """Return the policies of leaving units by name, from the source commit's history and from the checkout's."""
-    from nyl.engine.removal.evidence.removal_evidence import deletion_policies
-
     # Read a pull request as one commit, because a squash merge would lose a Retain in an intermediate commit.
     commit = as_squashed(workspace, prepared.source)
     policies = deletion_policies(workspace, prepared.environment, commit, documents, deployed_commit(ledger))

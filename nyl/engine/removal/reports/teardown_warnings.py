@@ -40,6 +40,7 @@ from nyl.engine.rules.removal.teardown import TeardownDecision, TeardownStatus, 
 from nyl.engine.rules.resources.attempts import attempts_of, is_unproven, why_unproven
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
 from nyl.units.outcomes import Failed, FailureCategory
+lazy from nyl.units.remedies import remedy
 
 
 def deletion_warnings(
@@ -192,8 +193,6 @@ def _failed_before_start(environment: str, name: str, deletions: Deletions, requ
 def _failure_with_retry_advice(
     environment: str, document: DesiredUnit, failure: Failed, decision: TeardownDecision, request: CommandLine | None
 ) -> Diagnostic:
-    from nyl.units.remedies import remedy
-
     unit = document.unit.name
     # Suggest `nyl reconcile`, with --allow-teardown-of unless the teardown was requested or has started. Leave out
     # --approve, because the next run reports whether the unit needs an approval.

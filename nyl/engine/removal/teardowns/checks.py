@@ -21,6 +21,7 @@ from nyl.engine.rules.removal.teardown import TeardownPermissions
 from nyl.engine.rules.removal.teardown_order import ProducersByUnit
 from nyl.project.resources import Environment
 from nyl.state.model.documents import DesiredUnit, ObservedUnit
+lazy from nyl.engine.removal.evidence.exclusions import current_directories
 
 if TYPE_CHECKING:
     from nyl.engine.removal.teardowns.previews import PreviewTeardowns
@@ -58,8 +59,6 @@ def exclusion_check(
         # A preview must always be removable, so it ignores exclusions as it ignores holds and Retain.
         if environment.is_preview or not _is_terragrunt(document):
             return ()
-        from nyl.engine.removal.evidence.exclusions import current_directories
-
         return current_directories(workspace, environment, commits(), document)
 
     return check

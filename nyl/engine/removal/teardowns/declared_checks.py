@@ -5,7 +5,6 @@ excludes `queue` from `destroy`. nyl's state alone shows neither.
 """
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.prepare.repository.workspace import Workspace
@@ -18,9 +17,7 @@ from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.rules.executions.decision import DecisionStatus
 from nyl.engine.rules.removal.teardown import TeardownPermissions
 from nyl.engine.rules.removal.teardown_order import ProducersByUnit
-
-if TYPE_CHECKING:
-    from nyl.engine.removal.teardowns.previews import PreviewTeardowns
+lazy from nyl.engine.removal.teardowns.previews import PreviewTeardowns
 
 _WAITS_FOR_OPERATOR = (DecisionStatus.HELD, DecisionStatus.FAILED, DecisionStatus.UNCERTAIN)
 

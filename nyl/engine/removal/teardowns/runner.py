@@ -15,9 +15,10 @@ from nyl.engine.rules.runs.ledger import Ledger
 from nyl.state.model.documents import DesiredUnit
 from nyl.units.driver import ReceiptFacts, TeardownOrder
 from nyl.units.outcomes import TeardownOutcome
+lazy from nyl.engine.execution.drivers.executor import UnitExecutor
+lazy from nyl.engine.execution.drivers.new_claims import ClaimFinder
 
 if TYPE_CHECKING:
-    from nyl.engine.execution.drivers.executor import UnitExecutor
     from nyl.engine.execution.scheduling.inspection_agenda import ReadRecorded
     from nyl.engine.removal.teardowns.previews import PreviewTeardowns
 
@@ -47,8 +48,6 @@ def teardown_runner(
     corrected: Mapping[str, DesiredUnit] | None = None,
 ) -> TeardownRunner:
     """Return a run's runner. The last two arguments apply only to a preview; see `PreviewTeardowns`."""
-    from nyl.engine.execution.drivers.new_claims import ClaimFinder
-
     find_claims = ClaimFinder(executor, removals.facts.source_commit)
     if not removals.drivers.is_preview:
         return TeardownRunner(executor.recorded.read, executor.tear_down, executor.claims, find_claims, preview=None)

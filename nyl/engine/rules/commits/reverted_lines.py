@@ -22,6 +22,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import product
 from typing import Any
+lazy from difflib import SequenceMatcher
 
 from msgspec import Struct
 
@@ -151,8 +152,6 @@ def _withdrawn_edits(deployed: list[bytes], source: list[bytes], later: list[byt
 
 
 def _hunks(other: list[bytes], source: list[bytes]) -> Iterator[_Hunk]:
-    from difflib import SequenceMatcher
-
     for tag, other_start, other_end, start, end in SequenceMatcher(None, other, source).get_opcodes():
         if tag != "equal":
             yield _Hunk(_Edit.between(other[other_start:other_end], source[start:end]), start, end)

@@ -9,7 +9,6 @@ the execution key, addresses, actions and attribute names.
 """
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -20,9 +19,7 @@ from nyl.engine.model.traits import Losses
 from nyl.engine.rules.plans.ceilings import Ceiling
 from nyl.engine.rules.plans.volumes import VolumeGuard
 from nyl.units.outcomes import Planned, ResourceChange
-
-if TYPE_CHECKING:  # runs without policies do not import them
-    from nyl.engine.model.policies import PolicyResult
+lazy from nyl.engine.model.policies import PolicyResult
 
 
 class Consent(Struct, frozen=True):

@@ -19,7 +19,6 @@ so the script reports its execution key as its change digest. `planned.digest ==
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from nyl.core.sentences import Clauses, Sentence
 from nyl.core.structs import replace
@@ -38,10 +37,8 @@ from nyl.engine.rules.plans.lost_resources import losses_among, lost_resources, 
 from nyl.engine.rules.plans.permissions import Permission, outline_digest
 from nyl.engine.rules.plans.volumes import loss_text
 from nyl.units.outcomes import AwaitingApproval, Planned, ResourceAction, ResourceChange
-
-if TYPE_CHECKING:  # runs without policies do not import them
-    from nyl.engine.model.policies import PolicyResult
-
+lazy from nyl.engine.model.policies import PolicyResult
+lazy from nyl.engine.rules.plans.policies import waiver_reason
 
 NOT_REVIEWED = "not covered by the reviewed plan"
 UNSEEN_TEARDOWN = "no one has seen its teardown"
@@ -242,8 +239,6 @@ def _destroyed_resources(planned: Planned) -> str:
 def _with_waiver(stop: Stop | None, policies: Sequence[PolicyResult]) -> Stop | None:
     if not policies:
         return stop
-    from nyl.engine.rules.plans.policies import waiver_reason
-
     waiver = waiver_reason(policies)
     if stop is not None:
         return replace(stop, text=Clauses(stop.text, waiver))

@@ -29,6 +29,7 @@ from nyl.engine.rules.recovery.steps import after_revert_step, retry_command, un
 from nyl.project.resources import EnvironmentSource
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.outcomes import FailureCategory
+lazy from nyl.units.remedies import remedy
 
 _FIXED_IN_SOURCE = (FailureCategory.EXECUTION, FailureCategory.OUTPUTS, FailureCategory.POLICY)
 """The failures that usually need a new commit. The others are usually fixed on the runner."""
@@ -135,8 +136,6 @@ def _failed_warning(
 
     The fix contains no --approve, because the corrected unit will have a plan that no one has seen.
     """
-    from nyl.units.remedies import remedy
-
     correction = remedy(stop.text, unit.category, unit.kind)
     # A unit that failed in an earlier run is `Action.BLOCKED` in a plan. In a run, it is `Result.FAILED` without a
     # duration. In both cases, the user may have fixed the cause by now.

@@ -22,6 +22,8 @@ from contextlib import suppress
 from functools import partial
 from itertools import accumulate
 
+lazy import yaml
+
 from nyl.core.diagnostics import Location
 from nyl.units.inputs import literal_glob
 from nyl.units.source_tree import SourceTree
@@ -302,8 +304,6 @@ def is_hidden(path: str) -> bool:
 
 
 def _decode(content: bytes) -> Value:
-    import yaml
-
     def strings(value: object) -> Value:
         if isinstance(value, dict) and all(isinstance(key, str) for key in value):
             return {key: strings(item) for key, item in value.items()}

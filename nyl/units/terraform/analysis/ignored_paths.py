@@ -11,6 +11,8 @@ from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
 from pathlib import Path, PurePosixPath
 
+lazy from pathspec import GitIgnoreSpec
+
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.evaluation import Frame, Scope
 from nyl.units.terraform.analysis.file_reads import FileReads, is_hidden
@@ -108,8 +110,6 @@ def _has_content(path: Path) -> bool:
 
 
 def _matches_gitignore(tree: SourceTree, path: str) -> bool:
-    from pathspec import GitIgnoreSpec
-
     # The path may be a directory, which `dist/` and `dist/*` match only through its contents.
     candidates = (path, f"{path}/*")
     for parent in PurePosixPath("/", path, "*").parents:  # the nearest file takes precedence
