@@ -208,12 +208,12 @@ class _Removal(TeardownRun):
         """
         if self._request.allow_incomplete or name not in self._corrected_by_source:
             return True
-        return not adds_own_claim(self._corrected_by_source[name], self._agenda.ledger.documents[name])
+        return not adds_own_claim(self._corrected_by_source[name], self._agenda.ledger.document(name))
 
     def _marked_for_removal(self, ledger: Ledger, name: str) -> DesiredUnit:
         """Mark a unit to be torn down, or to be released if it has no teardown or owns no resources."""
         observed = ledger.observed_of(name)
-        document = document_to_remove(ledger.documents[name], observed, was_refused=name in self.refusals.units)
+        document = document_to_remove(ledger.document(name), observed, was_refused=name in self.refusals.units)
         main_document = self._corrected_by_source.get(name, document)
         failed_documents = attempts_of(document, observed).versions
         drivers = self._agenda.teardowns.removals.drivers

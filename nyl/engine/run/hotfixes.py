@@ -70,7 +70,7 @@ def find_hotfixes(
 
     outcomes: dict[tuple[str, str], UnitOutcomes] = {}
     for name in unmerged.keys() - left_out:
-        names = (name, *reversed(former_names(ledger.documents[name])))
+        names = (name, *reversed(former_names(started[name])))
         outcomes[unmerged[name], name] = comparison.outcomes(names, unmerged[name])
     # The ownership set is that of the override's commit.
     new_units = (work & prepared.units.keys()) - left_out - _current_names(ledger, record.ownership if record else ())

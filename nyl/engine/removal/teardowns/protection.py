@@ -74,7 +74,7 @@ class Protection:
         remaining_consumers = self.graph.consumers[name] - ledger.dropped  # `dropped` units are deleted from the state
         updated_consumers = {}
         for consumer in filter(self._retention.is_persistent, remaining_consumers):
-            document = ledger.documents[consumer]
+            document = ledger.document(consumer)
             updated = with_producers(document, ledger.observed_of(consumer), producers)
             if updated is not document:  # Otherwise it already records all of them.
                 updated_consumers[consumer] = updated
@@ -124,6 +124,6 @@ class Protection:
 
         nyl derives such a dependency only while the producer is declared, so `graph` lacks it once the producer leaves.
         """
-        gone = self.graph.leaving | self._ledger.dropped
         readers = self._checks.declared_readers(document, self._ledger.observed_of(document.unit.name))
-        return [reader for reader in readers if reader.unit not in gone]
+        leaving, dropped = self.graph.leaving, self._ledger.dropped
+        return [reader for reader in readers if reader.unit not in leaving and reader.unit not in dropped]

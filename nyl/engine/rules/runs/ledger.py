@@ -205,9 +205,19 @@ class Ledger(Struct, frozen=True, dict=True):
             return from_this_run
         return self.snapshot.desired.get(unit)
 
+    def document(self, unit: str) -> DesiredUnit:
+        """Return the latest desired document of a unit that is known to have one. Raises KeyError otherwise."""
+        document = self.desired_of(unit)
+        if document is None:
+            raise KeyError(unit)
+        return document
+
     @property
     def documents(self) -> Mapping[str, DesiredUnit]:
-        """The latest desired documents of all units, including those that this run has not written to the state yet."""
+        """The latest desired documents of all units, including those that this run has not written to the state yet.
+
+        Each access copies the whole mapping, so use `document` or `desired_of` for a single unit.
+        """
         kept = {name: document for name, document in self.snapshot.desired.items() if name not in self._dropped}
         return {**kept, **self._changed_documents}
 
