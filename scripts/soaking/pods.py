@@ -3,6 +3,7 @@
 import argparse
 import json
 import math
+import multiprocessing
 import re
 import sys
 import tempfile
@@ -336,7 +337,7 @@ def main() -> int:
         parser.error(f"unknown case {unknown[0]}; choose from {', '.join(CASES)}")
     findings = Findings(math.inf)
     tempfile.tempdir = str(ArgoCD().directory)  # It is removed with the node, and workers run no exit handlers.
-    with ProcessPoolExecutor(options.workers) as pool:
+    with ProcessPoolExecutor(options.workers, multiprocessing.get_context("fork")) as pool:
         names = {pool.submit(run_case, name, records=options.record): name for name in options.cases or CASES}
         for future in as_completed(names):
             notes, problems = future.result()

@@ -3,6 +3,8 @@
 import io
 import re
 import subprocess
+import sys
+import sysconfig
 import tarfile
 from functools import cache
 from pathlib import Path
@@ -31,15 +33,16 @@ _DEFAULTS = {
     "etc/nsswitch.conf": "usr/share/libc-bin/nsswitch.conf",
 }
 _DOCUMENTATION = re.compile(r"/usr/share/(doc|info|locale|man/[^/]+)/")
-_LINKS = {"usr/local/bin/python": "/usr/bin/python3", "usr/bin/awk": "mawk"}
+_PYTHON = Path(sys.executable).resolve()
+_LINKS = {"usr/local/bin/python": str(_PYTHON), "usr/bin/awk": "mawk"}
 
 
 def import_base_image(engine: DockerEngine, name: str) -> None:
-    """Create an image with Debian's essential packages, apt, Python and pip."""
+    """Create an image with Debian's essential packages, apt, and the Python of the tests."""
     packages = _installed_packages()
     file = engine.directory / "base.tar"
     with tarfile.open(file, "w", format=tarfile.GNU_FORMAT) as archive:
-        for path in sorted(_paths(packages)):
+        for path in sorted(_paths(packages) | _python_paths()):
             archive.add(path, recursive=False)
         for target, source in _DEFAULTS.items():
             archive.add(_ROOT / source, target)
@@ -47,10 +50,8 @@ def import_base_image(engine: DockerEngine, name: str) -> None:
             link = tarfile.TarInfo(target)
             link.type, link.linkname = tarfile.SYMTYPE, source
             archive.addfile(link)
-        status = _query("--status", *packages).encode()
-        entry = tarfile.TarInfo("var/lib/dpkg/status")
-        entry.size = len(status)
-        archive.addfile(entry, io.BytesIO(status))
+        _add_text(archive, "var/lib/dpkg/status", _query("--status", *packages), mode=0o644)
+        _add_text(archive, "usr/local/bin/pip", '#!/bin/sh\nexec python -m pip "$@"\n', mode=0o755)
     # Compiling the modules that no test imports would be a large part of a build.
     engine.docker("import", "--change", "ENV PATH=/usr/local/bin:/usr/bin:/usr/sbin PIP_COMPILE=0", file, name)
     file.unlink()
@@ -67,6 +68,13 @@ def push_shell_image(engine: DockerEngine, name: str) -> None:
     engine.docker("import", file, name)
     engine.docker("push", name)
     engine.docker("rmi", name)
+
+
+def _add_text(archive: tarfile.TarFile, path: str, text: str, mode: int) -> None:
+    content = text.encode()
+    entry = tarfile.TarInfo(path)
+    entry.size, entry.mode = len(content), mode
+    archive.addfile(entry, io.BytesIO(content))
 
 
 def _installed_packages() -> set[str]:
@@ -98,6 +106,12 @@ def _paths(packages: set[str]) -> set[Path]:
     # Packages list files in /bin and /lib, which are links into /usr.
     resolve = cache(Path.resolve)
     return {resolve(path.parent) / path.name for path in (*listed, *records, *matched) if path.exists()}
+
+
+def _python_paths() -> set[Path]:
+    """Return the interpreter with its libraries, because Debian's own Python is too old for nyl."""
+    standard_library = Path(sysconfig.get_path("stdlib")).resolve()
+    return {_PYTHON, *standard_library.rglob("*"), *standard_library.parent.glob("*.so*")}
 
 
 def _query(*arguments: str) -> str:
