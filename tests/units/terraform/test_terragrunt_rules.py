@@ -238,10 +238,35 @@ def test_a_disabled_dependency_does_not_free_the_mocks_of_another_with_its_label
     assert ((bench.checkout / UNIT).read_text() == files[UNIT]) != is_shared
 
 
-def test_an_autoinclude_replaces_a_dependency() -> None:
+def test_a_dependency_that_an_autoinclude_redirects_has_both_targets() -> None:
     tree = tree_of({**FILES, UNIT: dependency().replace("../net", "../old"), AUTOINCLUDE: dependency()})
-    [link] = read_links({}, tree, "live/app").found
-    assert (link.target, link.location.file) == ("live/net", AUTOINCLUDE)
+    links = read_links({}, tree, "live/app").found
+    assert [(link.target, link.location.file) for link in links] == [("live/net", AUTOINCLUDE), ("live/old", UNIT)]
+
+
+@pytest.mark.parametrize(
+    ("unit", "autoinclude", "targets"),
+    [
+        (dependency("enabled = true"), dependency("enabled = false"), ["live/net"]),
+        (dependency("enabled = false"), dependency("enabled = true"), ["live/net"]),
+        (dependency(), dependency(), ["live/net"]),
+        (dependency("enabled = false"), dependency("enabled = false"), []),
+        (
+            dependency("enabled = feature.net.value") + 'feature "net" { default = true }',
+            'feature "net" { default = false }',
+            ["live/net"],
+        ),
+    ],
+)
+def test_an_autoinclude_never_removes_a_dependency(unit: str, autoinclude: str, targets: list[str]) -> None:
+    tree = tree_of({**FILES, UNIT: unit, AUTOINCLUDE: autoinclude})
+    assert [link.target for link in read_links({}, tree, "live/app").found] == targets
+    assert discover(unit, {AUTOINCLUDE: autoinclude}).has_outside_inputs == bool(targets)
+
+
+def test_terragrunt_decides_whether_an_autoinclude_enables_a_dependency(tmp_path: Path) -> None:
+    files = {UNIT: dependency("enabled = false"), AUTOINCLUDE: 'dependency "net" { enabled = true }'}
+    assert removed_mocks(Bench(tmp_path), files).undecided == {"net"}
 
 
 def test_an_autoinclude_is_merged_last_with_its_own_locals_and_includes() -> None:
@@ -252,6 +277,7 @@ def test_an_autoinclude_is_merged_last_with_its_own_locals_and_includes() -> Non
         "common/b.hcl": 'terraform { source = "../../modules/b" }',
     }
     found = discover(unit, files)
-    assert (found.required, found.warnings) == ({UNIT, *files, "data/a.json", "modules/b/main.tf"}, ())
+    modules = {"modules/b/main.tf", "modules/other/main.tf"}  # Terragrunt 1.0 deploys the latter
+    assert (found.required, found.warnings) == ({UNIT, *files, "data/a.json", *modules}, ())
     merged = TerragruntConfig(tree_of({UNIT: unit, **files}), "live/app", lambda _, default: default)
     assert merged.includes == ["common/b.hcl"]

@@ -240,3 +240,13 @@ def test_the_mocks_of_an_autoinclude_are_not_deployed(module: Terragrunt) -> Non
     assert "nyl never applies mocks" in module.failure()
     module.apply_network()
     assert by_terragrunt(module) == by_nyl(module) == "real"
+
+
+@pytest.mark.long
+def test_an_autoinclude_that_enables_a_dependency_deploys_no_mock(module: Terragrunt) -> None:
+    module.admit(TG_EXPERIMENT="stack-dependencies")
+    module.configure(dependency("enabled = false") + USES_ID)
+    module.write(dependency("enabled = true"), "infra/db/terragrunt.autoinclude.hcl")
+    assert "nyl never applies mocks" in module.failure()
+    module.apply_network()
+    assert by_terragrunt(module) == by_nyl(module) == "real"

@@ -25,12 +25,13 @@ class MockFiles:
         resolved = {Path(os.path.realpath(file)) for file in _configuration_files(config, root)}
         texts = {file: file.read_bytes() for file in resolved if file.is_relative_to(root) and file.is_file()}
         self._originals = {file: text for file, text in texts.items() if MOCKS.encode() in text}
-        dependencies = config.traced("plan", "apply", "destroy").dependencies
+        variants = [variant.traced("plan", "apply", "destroy").dependencies for variant in config.variants]
+        dependencies = variants[0]
         # Edits go by label, and a file that `read_terragrunt_config` reads can use a label for another dependency.
         counts = Counter(each.name for each in dependencies)
         self._unambiguous = {label for label, count in counts.items() if count == 1 and not config.unread}
         disabled = {each.name for each in dependencies if not (each.is_enabled or each.is_overridable)}
-        self._edits = choose_edits(texts, optional_labels(dependencies))
+        self._edits = choose_edits(texts, optional_labels([each for variant in variants for each in variant]))
         self._edits |= dict.fromkeys(disabled & self._unambiguous, MockEdit.KEEP)
         rendered = config.traced("plan", "render").dependencies
         self.unknown_to_render = {each.name for each in rendered if is_marked(each.enabled)}

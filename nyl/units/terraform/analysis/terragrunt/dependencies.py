@@ -13,7 +13,7 @@ from nyl.units.terraform.analysis.variables import RootVariables
 def read_links(spec: Mapping[str, Any], tree: SourceTree, directory: str) -> Links:
     """Read the `dependency` and `dependencies` blocks of the unit in a resolved directory."""
     config = TerragruntConfig(tree, directory, RootVariables(spec, ()).environment).evaluate()
-    dependencies = (each for each in config.dependencies if each.is_enabled and each.directory != directory)
+    dependencies = (each for each in config.enabled_dependencies if each.directory != directory)
     found = [
         Link(f"dependency {each.name}" if each.name else "an entry of `dependencies`", each.location, each.directory)
         for each in dependencies

@@ -3,7 +3,7 @@
 Suppose that `live/app/terragrunt.hcl` includes `root.hcl`, sets `terraform.source` to `../../modules/app`, and has a
 `generate` block that writes `module "tags" { source = "../tags" }` into that module. Then the unit reads:
 
-1. Its configuration: both `.hcl` files, and the files that they refer to (`_read_config`).
+1. Its configuration: both `.hcl` files, and the files that they refer to (`_add_unit_files`).
 2. `modules/app` and `modules/tags`, each of which is analyzed like a Terraform unit (`_module_inputs`).
 
 `config.reads` collects the files of step 1: `required` has those that the unit reads, and `possible` those that it may
@@ -18,7 +18,6 @@ from typing import Any
 
 from nyl.core.diagnostics import Diagnostic, Location
 from nyl.units.inputs import DeclaredSource, DiscoveredInputs
-from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.configuration import Module, version_files
 from nyl.units.terraform.analysis.file_reads import FileReads
 from nyl.units.terraform.analysis.input_discovery import discover_inputs
@@ -44,29 +43,43 @@ def discover_terragrunt_inputs(
     directory = tree.resolve(source.locate(spec["source"]["path"])).path
     if directory is None:
         return DiscoveredInputs()
-    config = _read_config(tree, directory, spec, program)
-    modules = _module_inputs(config, spec, program, source, project)
-    warnings = set(_warnings(config, spec)).union(*(module.warnings for module in modules))
+    get_env = RootVariables(spec, var_files=()).environment  # looks up a variable in `spec.env`
+    config = TerragruntConfig(tree, directory, get_env).evaluate()
+    parts = [part for variant in config.variants for part in _variant_inputs(variant, spec, program, source, project)]
+    warnings = {warning for part in parts for warning in part.warnings}
     return DiscoveredInputs(
-        required=frozenset(config.reads.required).union(*(module.required for module in modules)),
-        possible=frozenset(config.reads.possible).union(*(module.possible for module in modules)),
+        required=frozenset(path for part in parts for path in part.required),
+        possible=frozenset(path for part in parts for path in part.possible),
         warnings=tuple(sorted(warnings, key=lambda warning: (str(warning.location), warning.message))),
-        has_outside_inputs=_has_outside_inputs(config) or any(module.has_outside_inputs for module in modules),
+        has_outside_inputs=any(part.has_outside_inputs for part in parts),
         exclusion=find_exclusion(config),  # why `terragrunt run --all` skips, or may skip, the unit
     )
 
 
-def _read_config(tree: SourceTree, directory: str, spec: Mapping[str, Any], program: str) -> TerragruntConfig:
-    """Evaluate the configuration. Its `reads` has the unit's own files, but not yet those of its module."""
-    get_env = RootVariables(spec, var_files=()).environment  # looks up a variable in `spec.env`
-    config = TerragruntConfig(tree, directory, get_env).evaluate()
+def _variant_inputs(
+    config: TerragruntConfig, spec: Mapping[str, Any], program: str, source: DeclaredSource, project: DeclaredSource
+) -> list[DiscoveredInputs]:
+    """Return the inputs of one variant of the configuration, and those of each of its modules."""
+    _add_unit_files(config, program)
+    modules = _module_inputs(config, spec, program, source, project)
+    own = DiscoveredInputs(
+        required=frozenset(config.reads.required),
+        possible=frozenset(config.reads.possible),
+        warnings=tuple(_warnings(config, spec)),
+        has_outside_inputs=_has_outside_inputs(config),
+    )
+    return [own, *modules]
+
+
+def _add_unit_files(config: TerragruntConfig, program: str) -> None:
+    """Add the unit's own files to `config.reads`, but not yet those of its module."""
+    tree, directory = config.reads.tree, config.directory
     config.add_mentioned_files()  # such as the script of a hook
     # Terragrunt copies the unit's files into the module, even if `spec.files` omits them.
     copied = (path for path in tree.files(directory, recursive=False) if not path.endswith(".md"))
     versions = (*version_files(tree, directory, program), *version_files(tree, directory, "terragrunt"))
     for path in (*copied, *versions):
         config.reads.add(path)
-    return config
 
 
 def _module_inputs(
