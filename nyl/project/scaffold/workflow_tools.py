@@ -13,6 +13,7 @@ GitHub knows, such as `${{ vars.VERSION }}`, identifies the tool but has no pin.
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
+from nyl.project.scaffold.job_ranks import Rank, job_rank
 from nyl.project.scaffold.tool_versions import release_order
 from nyl.project.scaffold.workflow_steps import WorkflowStep, steps_by_job
 
@@ -32,10 +33,6 @@ _TOOL_BY_INPUT = {
 _TERRAGRUNT_ACTION = "gruntwork-io/terragrunt-action"
 """Its input `tf_version` means Terraform. Elsewhere, that name is used for OpenTofu too."""
 _TERRAGRUNT_DOWNLOAD = re.compile(r"gruntwork-io/terragrunt/releases/download/([^/\s]+)/")
-_APPLY = re.compile(r"\bapply\b")
-_FORMAT = re.compile(r"\bfmt\b")
-_CHECK = re.compile(r"\b(?:fmt|init|validate|tflint)\b")
-_USES_STATE = re.compile(r"\b(?:plan|apply)\b")
 _OLDEST_TERRAFORM = "0.15.3"
 """The first release with `apply -json`, which nyl needs."""
 _SERIES = r"\d{1,2}\.\d{1,3}"
@@ -53,13 +50,13 @@ _PIN = re.compile(
 def workflow_tools(files: Mapping[str, bytes]) -> dict[str, list[str]]:
     """Return the pins of each tool that the workflows install, newest first. `files` are those under `.github`.
 
-    If some of their jobs run `apply`, only those count, because they wrote the state. A job that only checks the
-    formatting never counts, because it may have any version of either tool.
+    Only the jobs with the highest `Rank` count, because they are the most likely to have written the state. A job that
+    only checks the formatting never counts, because it may have any version of either tool.
     """
-    jobs = [steps for steps in steps_by_job(files) if _tools_of(steps) and not _only_formats(steps)]
-    applying_jobs = [steps for steps in jobs if _mentions(_APPLY, steps)]
+    jobs = [(job_rank(steps), steps) for steps in steps_by_job(files) if _tools_of(steps)]
+    highest = max((rank for rank, _ in jobs if rank > Rank.FORMATS), default=None)
     pins_by_tool: dict[str, set[str]] = {}
-    for steps in applying_jobs or jobs:
+    for steps in (steps for rank, steps in jobs if rank is highest):
         for tool, version in _tools_of(steps):
             pins_by_tool.setdefault(tool, set()).add(_pin(version))
     return {tool: _usable_pins(tool, pins) for tool, pins in pins_by_tool.items()}
@@ -68,15 +65,6 @@ def workflow_tools(files: Mapping[str, bytes]) -> dict[str, list[str]]:
 def _usable_pins(tool: str, pins: set[str]) -> list[str]:
     oldest = release_order(_OLDEST_TERRAFORM if tool == "Terraform" else "0")
     return sorted((pin for pin in pins if pin and release_order(pin) >= oldest), key=release_order, reverse=True)
-
-
-def _only_formats(steps: Sequence[WorkflowStep]) -> bool:
-    has_other_script = any(step.script and not _CHECK.search(step.script) for step in steps)  # such as `make deploy`
-    return _mentions(_FORMAT, steps) and not (has_other_script or _mentions(_USES_STATE, steps))
-
-
-def _mentions(word: re.Pattern[str], steps: Sequence[WorkflowStep]) -> bool:
-    return any(word.search(text) for step in steps for text in (step.action, step.script, *step.inputs.values()))
 
 
 def _tools_of(steps: Sequence[WorkflowStep]) -> list[tuple[str, str]]:

@@ -76,6 +76,61 @@ def test_a_job_that_formats_and_runs_a_script_counts() -> None:
     assert workflow_tools({CI: workflow(job(*steps))}) == {"OpenTofu": ["1.8.8"]}
 
 
+def runs(*scripts: str) -> list[dict[str, str]]:
+    return [{"run": script} for script in scripts]
+
+
+DEPLOYMENTS = [
+    runs("tofu fmt -check", "./scripts/ship.sh"),
+    runs("tofu fmt -check\n./scripts/ship.sh prod"),
+    runs("tofu fmt -check", "tofu init\n./scripts/ship.sh prod"),
+    runs("make fmt", "make init deploy"),
+    runs("tofu fmt -check && STAGE=prod bash ship.sh"),
+    runs("tofu init", "tofu ${{ github.event.inputs.action }}"),
+    runs("tofu fmt -check", "make -C terraform ship"),
+    runs("tofu plan"),
+]
+LINTS = [
+    runs("terraform fmt -check"),
+    runs("terraform fmt -check", "echo ok >> $GITHUB_STEP_SUMMARY"),
+    runs("terraform fmt -check", "git diff --exit-code"),
+    runs('terraform fmt -check || { echo "Run terraform fmt to apply the formatting"; exit 1; }'),
+    runs("# before terraform apply\nterraform validate 2>&1 | tee ./log\ncat <<EOF\nterraform apply\nEOF"),
+    runs("terraform init", "make -C infra lint", "./scripts/validate.sh", "pip install checkov"),
+    [*runs("terraform validate"), {"uses": "acme/comment@v1", "with": {"body": "Ready to apply"}}],
+]
+
+
+@pytest.mark.parametrize("lint", [[], *LINTS])
+@pytest.mark.parametrize("deployment", DEPLOYMENTS)
+def test_a_job_that_may_deploy_overrides_a_lint_job(deployment: list[Any], lint: list[Any]) -> None:
+    jobs = job(terraform("1.13.1"), tofu("1.11.2"), *lint), job(tofu("1.8.3"), *deployment)
+    assert workflow_tools({CI: workflow(*jobs)}) == {"OpenTofu": ["1.8.3"]}
+
+
+@pytest.mark.parametrize(
+    "step",
+    [
+        *runs(
+            "cd live && tofu -chdir=app \\\n  apply -auto-approve",
+            'if ! log="$(tofu apply 2>&1)"; then exit 1; fi',
+            "aws-vault exec prod -- terragrunt run --all -- apply",
+            "make tf-apply",
+            '"$TOOL" apply',
+        ),
+        {"uses": "gruntwork-io/terragrunt-action@v3", "with": {"tg_command": "run --all apply"}},
+    ],
+)
+def test_a_job_that_applies_overrides_one_that_plans_or_runs_a_script(step: Any) -> None:
+    others = (job(tofu("1.11.2"), each) for each in runs("tofu plan", "./ship.sh", "kubectl apply -f app.yaml"))
+    assert workflow_tools({CI: workflow(*others, job(tofu("1.8.3"), step))}) == {"OpenTofu": ["1.8.3"]}
+
+
+def test_a_job_that_validates_counts_if_there_is_no_other() -> None:
+    steps = tofu("1.8.8"), *runs("tofu fmt -check", "tofu validate")
+    assert workflow_tools({CI: workflow(job(*steps))}) == {"OpenTofu": ["1.8.8"]}
+
+
 def test_only_the_tool_that_applies_counts() -> None:
     jobs = job(terraform("1.5.7"), {"run": "terraform validate"}), job({"uses": "dflook/tofu-apply@v2"})
     assert workflow_tools({CI: workflow(*jobs)}) == {"OpenTofu": []}
