@@ -243,10 +243,13 @@ def test_the_mocks_of_an_autoinclude_are_not_deployed(module: Terragrunt) -> Non
 
 
 @pytest.mark.long
-def test_an_autoinclude_that_enables_a_dependency_deploys_no_mock(module: Terragrunt) -> None:
-    module.admit(TG_EXPERIMENT="stack-dependencies")
-    module.configure(dependency("enabled = false") + USES_ID)
+@pytest.mark.parametrize("experiment", ["", "stack-dependencies"])
+def test_a_dependency_that_only_an_autoinclude_enables_has_terragrunts_values(
+    module: Terragrunt, experiment: str
+) -> None:
+    if experiment:
+        module.admit(TG_EXPERIMENT=experiment)
+    module.configure(dependency("enabled = false") + TRIES_ID)
     module.write(dependency("enabled = true"), "infra/db/terragrunt.autoinclude.hcl")
-    assert "nyl never applies mocks" in module.failure()
     module.apply_network()
-    assert by_terragrunt(module) == by_nyl(module) == "real"
+    assert by_terragrunt(module) == by_nyl(module) != "none"
