@@ -186,6 +186,14 @@ def test_the_digests_of_a_plan_approve_its_changes(world: World, runner: Runners
     assert (run.outputs["result"], world.ran()) == ("clean", ["a"]), run.text
 
 
+def test_an_older_python_is_rejected_before_the_installation(world: World, runner: Runners) -> None:
+    world.write("old/bin/python", "#!/bin/sh\nexit 1\n", 0o755)  # It fails the check of its version.
+    actions = {"actions/setup-python": lambda _: {"python-path": f"{world.root}/old/bin/python"}}
+    run = runner(push(world.environment().commit()), stand_ins=actions).run_action(command="validate")
+    assert run.failed
+    assert "nyl needs Python 3.15" in run.text
+
+
 def test_python_finds_its_shared_library_outside_its_build_prefix(world: World, runner: Runners) -> None:
     prefix = world.root / "tool cache"
     script = f'#!/bin/sh\n[ "$LD_LIBRARY_PATH" = "{prefix}/lib" ] || exit 127\nexec {sys.executable} "$@"\n'

@@ -51,7 +51,7 @@ def import_base_image(engine: DockerEngine, name: str) -> None:
             link.type, link.linkname = tarfile.SYMTYPE, source
             archive.addfile(link)
         _add_text(archive, "var/lib/dpkg/status", _query("--status", *packages), mode=0o644)
-        _add_text(archive, "usr/local/bin/pip", '#!/bin/sh\nexec python -m pip "$@"\n', mode=0o755)
+        _add_text(archive, "usr/local/bin/pip", '#!/bin/sh\nexec /usr/local/bin/python -m pip "$@"\n', mode=0o755)
     # Compiling the modules that no test imports would be a large part of a build.
     engine.docker("import", "--change", "ENV PATH=/usr/local/bin:/usr/bin:/usr/sbin PIP_COMPILE=0", file, name)
     file.unlink()
