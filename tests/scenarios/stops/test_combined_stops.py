@@ -106,6 +106,33 @@ def test_a_units_rollback_deploys_a_merged_rotation(login):
     assert passwords.live(login) == ("new-password", 1)
 
 
+def test_a_rollback_that_a_held_dependency_blocks_advises_only_the_resume(login):
+    run(login, "nyl hold -e dev --unit db --reason Backup")
+
+    planned = run(login, "nyl rollback -e dev --unit web --dry-run")
+    blocked = run(login, ROLL_BACK_WEB)
+
+    assert [line.split()[1] for line in printed(planned, passwords.ROTATED)] == ["resume", "rollback"]
+    assert "--reapply" not in blocked.stdout
+    passwords.paste_fix(login, blocked)
+    assert passwords.live(login) == ("new-password", 1)
+
+
+def test_a_reconcile_advises_the_resume_that_a_blocked_rollback_needs(login):
+    login.unit("worker", dependsOn=["db"], **passwords.USES_PASSWORD).commit()
+    login.reconcile()
+    passwords.reencrypt(login)
+    run(login, "nyl hold -e dev --unit db --reason Backup")
+    run(login, ROLL_BACK_WEB)
+
+    resume, rollback = printed(login.reconcile(exits=2), passwords.ROTATED)
+
+    assert resume == "nyl resume -e dev --unit db"
+    run(login, resume)
+    assert run(login, f"{rollback} --yes").code == 0
+    assert passwords.live(login) == ("old-password", 1)
+
+
 def test_a_rotation_during_a_freeze_starts_no_pause(login):
     run(login, FREEZE)
 

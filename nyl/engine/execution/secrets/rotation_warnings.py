@@ -71,6 +71,7 @@ class PendingRotation(Struct, frozen=True):
         fix = self._commands(reapplied, to_recover, failures, waiting)
         fix = self._with_earlier_steps(fix, failures)
         fix = self._with_cautions(fix, repeated=[*reapplied, *to_recover])
+        fix = self._blocked_rollback_fix(waiting) or fix
         message = self._message
         if self.redeploys and (reasons := list(self._reasons_not_redeployed())):
             message += f". nyl does not redeploy them, because {' and '.join(reasons)}."
@@ -89,6 +90,31 @@ class PendingRotation(Struct, frozen=True):
             self._opening_words, command("reconcile", environment), ", because a merge deploys no promoted environment"
         )
         return Diagnostic(Code.SECRET_ROTATED, self._message, fix, Severity.WARNING, environment)
+
+    def _blocked_rollback_fix(self, waiting: Collection[str]) -> Sentence | None:
+        """Advise resuming `db` if its hold blocks the rollback of `api`. Return None if no rollback is blocked.
+
+        --reapply is no alternative, because a reconcile skips `api` until its rollback has finished.
+        """
+        environment = self.prepared.name
+        obstacles = {each.unit for each in self.obstacles if each.response is Response.HELD}
+        held = sorted(obstacles - self.rolled_back)
+        restoring = {name for name in self.prepared.restoring if name in waiting}
+        unfinished = restoring or obstacles & self.rolled_back
+        if not any(self._has_dependency(name, other) for name in unfinished for other in held):
+            return None
+        # `nyl rollback` rewrites a reconcile to the command that continues it, with its revision and reason.
+        finish = command("reconcile", environment)
+        if not restoring:
+            finish = command("rollback", environment, unit=sorted(unfinished))
+        resume = command("resume", environment, unit=held)
+        return Sentence("run ", resume, ", so that the units can get the new value, then roll back with ", finish)
+
+    def _has_dependency(self, unit: str, other: str) -> bool:
+        """Return whether either unit depends on the other, directly or indirectly."""
+        units = self.prepared.units
+        pairs = ((unit, other), (other, unit))
+        return any(producer in reachable(consumer, lambda each: units[each].needs) for consumer, producer in pairs)
 
     def _commands(
         self, reapplied: list[str], to_recover: list[str], failures: Collection[str], waiting: Collection[str]
