@@ -12,6 +12,7 @@ END_ROLLBACK = "nyl reconcile -e dev --end-rollback"
 UNFREEZE = "nyl unfreeze -e dev"
 FREEZE = "nyl freeze -e dev --reason Audit"
 ROLL_BACK = "nyl rollback -e dev --yes"
+REFUSED = "NYL-ROLLBACK-REFUSED"
 
 
 def three_releases(world):
@@ -97,7 +98,40 @@ def test_no_printed_rollback_returns_to_a_resumed_units_bug(released):
     run(released, RESUME)
 
     assert printed(run(released, END_ROLLBACK), "NYL-ENVIRONMENT-RESUMED") == []
-    assert "--unit web" in printed(run(released, ROLL_BACK), "NYL-ROLLBACK-REFUSED")[0]
+    assert "--unit <unit>" in printed(run(released, ROLL_BACK), REFUSED)[0]
+
+
+@pytest.fixture
+def resumed(world):
+    """`web` was rolled back and has been resumed. Its fix is not merged yet."""
+    world.environment().unit("web").unit("api").initialise().reconcile()
+    world.unit("web", script=": broken").commit()
+    world.reconcile()
+    run(world, ROLL_BACK_WEB)
+    run(world, RESUME)
+    return world
+
+
+def test_a_refused_rollback_names_the_only_unit_that_changed(resumed):
+    resumed.unit("web").unit("api", script=": broken").commit()
+    resumed.reconcile()
+
+    (advised,) = printed(run(resumed, ROLL_BACK), REFUSED)
+
+    assert advised == "nyl rollback -e dev --unit api --yes"
+    assert run(resumed.forget(), advised).code == 0
+    assert resumed.ran() == ["api"]
+
+
+@pytest.mark.parametrize("script", [": broken", "false"], ids=["deployed", "failed"])
+def test_no_printed_rollback_undoes_a_resumed_units_fix(resumed, script):
+    resumed.unit("web", script=": fixed").unit("api", script=script, idempotent=True).commit()
+    deployment = resumed.reconcile(exits=None)
+
+    advised = printed(deployment, REFUSED) + printed(run(resumed, ROLL_BACK), REFUSED)
+
+    assert "--unit <unit>" in advised[0]
+    assert "--unit web" not in " ".join(advised)
 
 
 def test_a_units_rollback_deploys_a_merged_rotation(login):

@@ -102,7 +102,8 @@ def with_incident(
     # 2. Build the commands that restore it.
     try:
         if resumed := history.resumed_units(good_run):
-            diagnostics = (*section_without_rollback.diagnostics, _resumed_warning(environment.name, resumed))
+            broken = _broken_unit(ledger, history.execution_keys(good_run), failing, forward_only)
+            diagnostics = (*section_without_rollback.diagnostics, _resumed_warning(environment.name, resumed, broken))
             return replace(section_without_rollback, diagnostics=diagnostics)
         target = history.target(good_run, failing | selected)
         to_restore = _units_to_restore(ledger, history.execution_keys(good_run)).difference(forward_only)
@@ -129,9 +130,17 @@ def with_incident(
     return _section_with(replace(section, diagnostics=(*section.diagnostics, *warnings)), incident)
 
 
-def _resumed_warning(environment: str, resumed: list[str]) -> Diagnostic:
+def _broken_unit(ledger: Ledger, good_keys: dict[str, str], failing: Set[str], forward_only: list[str]) -> str | None:
+    """Return the failed unit if no other has changed since the good run, and it can be rolled back."""
+    if len(failing) != 1 or _units_to_restore(ledger, good_keys) != failing:
+        return None
+    (unit,) = failing
+    return unit if unit in good_keys and unit not in forward_only else None
+
+
+def _resumed_warning(environment: str, resumed: list[str], broken: str | None) -> Diagnostic:
     message = f"The last good commit of {environment} has the version of {enumerated(resumed)} that was rolled back."
-    fix = Sentence("to undo this deployment, ", unit_rollback_advice(environment, resumed))
+    fix = Sentence("to undo this deployment, ", unit_rollback_advice(environment, broken))
     return Diagnostic(Code.ROLLBACK_REFUSED, message, fix, Severity.WARNING, environment)
 
 

@@ -23,10 +23,10 @@ def run_steps(steps: Sequence[CommandLine]) -> str:
     return Sentence("run ", first, *(Sentence(", then ", step) for step in others))
 
 
-def unit_rollback_advice(environment: str, resumed: Sequence[str]) -> str:
-    """Advise --unit, because the previous commit contains the bug for which the `resumed` units were rolled back."""
-    rollback = command("rollback", environment, unit=resumed)
-    return Sentence("run ", rollback, ", and roll back any other broken unit in the same way")
+def unit_rollback_advice(environment: str, broken: str | None = None) -> str:
+    """Advise --unit, because the previous commit contains a bug. `broken` is the unit to roll back, if it is known."""
+    rollback = command("rollback", environment, unit=broken or "<unit>")
+    return Sentence("run ", rollback, "" if broken else " for each broken unit")
 
 
 def cancellation_advice(cancellations: Sequence[CommandLine]) -> str:

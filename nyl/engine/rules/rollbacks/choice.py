@@ -45,6 +45,7 @@ from nyl.engine.rules.rollbacks.advice import (
 from nyl.engine.rules.rollbacks.history import (
     History,
     PastRun,
+    broken_unit,
     commit_before,
     previous_run,
     resumed_at_commit,
@@ -354,7 +355,7 @@ def _previous_commit_in_history(situation: Situation) -> str:
         raise refusal(name, "no earlier release was found", pick_commit_advice(name))
     if resumed := resumed_at_commit(situation.history, run):
         why = f"its previous commit has the version of {enumerated(resumed)} that was rolled back"
-        raise refusal(name, why, unit_rollback_advice(name, resumed))
+        raise refusal(name, why, unit_rollback_advice(name, broken_unit(situation.history, run)))
     if was_reverted(situation.history, run):
         why = "its last release was a revert, so a rollback would deploy the reverted change again"
         raise refusal(name, why, pick_commit_advice(name))

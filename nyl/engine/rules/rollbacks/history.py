@@ -82,6 +82,24 @@ def resumed_at_commit(history: History, run: PastRun) -> Sequence[str]:
     return ()
 
 
+def broken_unit(history: History, run: PastRun) -> str | None:
+    """Return the only unit that has changed since `run`, or None if it is unclear which unit to roll back.
+
+    If several have changed, one of the changes may be a fix. So is a revert, whose rollback would restore the bug.
+    """
+    latest = next(history.runs())
+    before, after = run.execution_keys(), latest.execution_keys()
+    changed = {unit for unit, _key in before.items() ^ after.items()}
+    if len(changed) != 1:
+        return None
+    (unit,) = changed
+    if unit in latest.restored_units() or unit not in before.keys() & after.keys():
+        return None
+    earlier_keys = (each.execution_keys().get(unit) for each in dropwhile(lambda each: each is not run, history.runs()))
+    is_revert = next((key for key in earlier_keys if key != before[unit]), None) == after[unit]
+    return None if is_revert else unit
+
+
 def commit_before(history: History, ancestry: Ancestry, commit: str, run: PastRun | None) -> str | None:
     """Return the commit to which a further rollback could go from `commit`, whose execution keys are those of `run`."""
     candidates = (each.commit for each in _restorable_runs(history, ancestry, run))
