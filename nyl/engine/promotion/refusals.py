@@ -11,11 +11,11 @@ A version *qualifies* if it has no *rejection*, which is a failed test or prod's
 needs the *evidence* that the path requires: soak time and, at the level `attested` but not `published`, attestations.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.core.sentences import Phrase, Sentence, command
+from nyl.core.sentences import CommandLine, Phrase, Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.promotion.requirements import Requirements, describe_rejection, missing_evidence, retest_fix
 from nyl.engine.promotion.search import Search
@@ -81,8 +81,7 @@ def _code_and_fix(search: Search, version: SettledVersion, choose_another: str) 
         first_fix = retest_fix(source, version, rejections) if can_retest else choose_another
         return _rejection_code(rejections), Sentence(first_fix, "; ", _override_fix(search, commit))
     if overtaken := search.overtaken_holds(version):
-        resume = command("resume", source, unit=list(overtaken))
-        fix = Sentence("to deploy the held change, ", run_steps([resume, command("reconcile", source)]))
+        fix = Sentence("to deploy the held change, ", run_steps(_held_change_steps(search, version, overtaken)))
         if holds := holds_to_add(overtaken):
             fix = Sentence("to promote only the other changes, first ", run_steps(holds), "; ", fix)
         return Code.PROMOTE_NO_EVIDENCE, fix
@@ -102,6 +101,16 @@ def _code_and_fix(search: Search, version: SettledVersion, choose_another: str) 
     else:
         fix = Sentence("wait until the soak time ends, or ", choose_another)
     return Code.PROMOTE_NO_EVIDENCE, fix
+
+
+def _held_change_steps(search: Search, version: SettledVersion, units: Collection[str]) -> list[CommandLine]:
+    """Return the commands that deploy the changes to `units` in the source. Some may have been resumed already."""
+    source = search.path.from_environment
+    documents = search.source_versions.snapshot.desired
+    held = [unit for unit in units if unit in documents and documents[unit].hold]
+    has_removal = any(unit not in version.record.ownership for unit in units)
+    reconcile = command("reconcile", source, allow_teardown=has_removal)
+    return [command("resume", source, unit=held), reconcile] if held else [reconcile]
 
 
 def unconfirmed_rollback_error(path: PromotionPath, last_promotion: PromotionRecord) -> NylError:

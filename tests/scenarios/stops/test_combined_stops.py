@@ -184,3 +184,25 @@ def test_a_freeze_stops_the_rotation_of_a_rolled_back_unit(login):
     stopped = login.reconcile("--unit", "web", "--reapply", "--reason", "rotation", exits=2)
 
     assert (stopped.diagnostics[0]["code"], login.ran()) == (FROZEN, [])
+
+
+def test_a_refused_promotion_advises_the_teardown_of_a_held_unit(world):
+    world.environment().environment("prod", source={"fromPromotion": {"path": "to-prod"}})
+    path = "{from: {environment: dev}, to: {environment: prod}}"
+    world.write(
+        "path.yaml", f"apiVersion: gitops.nyl/v1\nkind: PromotionPath\nmetadata: {{name: to-prod}}\nspec: {path}\n"
+    )
+    world.unit("web", teardown={"command": "true"}).unit("api").initialise("dev", "prod").reconcile()
+    promote, teardown = "nyl promote to-prod", "nyl reconcile -e dev --allow-teardown"
+    run(world, promote)
+    run(world, "nyl reconcile -e prod")
+    run(world, "nyl hold -e dev --unit web --reason Backup")
+    world.remove("units/web.yaml").unit("api", script=": changed").commit()
+    run(world, teardown)
+
+    assert printed(run(world, promote), "NYL-PROMOTE-NO-EVIDENCE")[1:] == [RESUME, teardown]
+    run(world, RESUME)
+    world.reconcile(exits=2)
+    assert printed(run(world, promote), "NYL-PROMOTE-NO-EVIDENCE")[1:] == [teardown]
+    run(world, teardown)
+    assert run(world, promote).code == 0
