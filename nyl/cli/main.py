@@ -42,7 +42,6 @@ def run_command_line(arguments: Sequence[str], step: StepContext | None = None) 
 
 def run_and_continue(arguments: Sequence[str]) -> int:
     """Run a command line like `main`, in a process that does further work afterwards."""
-
     with restoring_signals():
         code = _run(list(arguments))
     gc.collect()  # automatic collections are rare, so the memory of several commands would add up
@@ -82,7 +81,6 @@ def _command(words: list[str], step: StepContext | None) -> int:
 
 
 def _prepare_process() -> None:
-
     # Thousands of documents stay alive until exit. Scanning them repeatedly for cycles costs more than
     # processing them.
     gc.set_threshold(_OBJECTS_BETWEEN_COLLECTIONS)
@@ -94,7 +92,6 @@ def _flush_stdout() -> None:
 
 
 def _prepare_exit() -> None:
-
     # Skip the interpreter's final garbage collection; the OS is about to reclaim the memory.
     gc.freeze()
 
@@ -110,7 +107,6 @@ def _fail(error: BaseException, words: list[str]) -> int:
 
 def _report_files(words: list[str]) -> list[Target]:
     """Return the valid `--report` files, even if the rest of the command line is invalid. Only `status` has HTML."""
-
     targets = []
     for text in named_reports(words):
         with suppress(click.BadParameter):

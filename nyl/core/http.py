@@ -17,7 +17,6 @@ _WRONG_HOST = (62, 64, -67602)
 
 def why_unanswered(error: RequestException) -> str:
     """Describe a failed request in a clause suitable for an error message."""
-
     if isinstance(error, UnreadableBundle):
         return str(error)
     if isinstance(error, Timeout):

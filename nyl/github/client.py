@@ -99,7 +99,6 @@ class GitHub:
     @cached_property
     def api(self) -> Github:
         """The PyGithub client, with its retries, throttling and eager loading disabled."""
-
         client = Github(
             auth=Auth.Token(self._access.token),
             base_url=self._access.api_url,

@@ -52,7 +52,6 @@ class Downloads:
 
     def file(self, url: str, title: str) -> bytes:
         """Download up to 32 MiB, following only HTTPS redirects. Raises NYL-DOWNLOAD-FAILED."""
-
         from nyl.core.tls import SystemTrustAdapter
 
         retries = Retry(total=2, backoff_factor=0.5, status_forcelist=(502, 503, 504), raise_on_status=False)

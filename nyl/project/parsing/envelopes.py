@@ -209,7 +209,6 @@ def _dedent_root(text: str) -> str:
 
 def _split_flow(document: RawDocument, file: str) -> UnitText:
     """Split a flow mapping at the offsets that the YAML parser reports for `spec`."""
-
     text = join_surrogates(document.text)
     root = yaml.compose(text, Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader))
     for key, value in root.value if isinstance(root, yaml.MappingNode) else ():

@@ -223,7 +223,6 @@ class CommitFiles:
 
 def check_environment_readable(workspace: Workspace, commit: str | None, name: str) -> None:
     """Raise NYL-DECLARATION-UNREADABLE if an Environment is missing from a commit because its file is unreadable."""
-
     found = CommitFiles(workspace, commit).hidden_environment(name) if commit else None
     if found is not None:
         message = f"{found.location}: Environment {name} may be declared here, but {found.problem}."
