@@ -4,7 +4,8 @@ A job has the highest rank of its commands and actions:
 
     tofu fmt -check || echo "Run tofu fmt to apply the style"    FORMATS
     tofu validate                                                CHECKS
-    make init deploy                                             RUNS_SCRIPT
+    ./scripts/ship.sh                                            RUNS_SCRIPT
+    npm run deploy                                               DEPLOYS
     aws-vault exec prod -- tofu apply                            APPLIES
 
 Scripts and makefiles are not read, so only their names count: `./lint.sh` checks, and `make apply` applies.
@@ -18,7 +19,7 @@ from enum import IntEnum, auto
 from nyl.project.scaffold.workflow_steps import WorkflowStep
 
 
-class Rank(IntEnum):
+class JobRank(IntEnum):
     """What a job or a command does, from the least to the most likely to deploy."""
 
     FORMATS = auto()
@@ -26,15 +27,16 @@ class Rank(IntEnum):
     UNKNOWN = auto()
     RUNS_SCRIPT = auto()
     PLANS = auto()
+    DEPLOYS = auto()
     APPLIES = auto()
 
 
 _RANK_BY_WORD = {
-    "apply": Rank.APPLIES,
-    "plan": Rank.PLANS,
-    "deploy": Rank.RUNS_SCRIPT,
-    **dict.fromkeys(("fmt", "format", "hclfmt"), Rank.FORMATS),
-    **dict.fromkeys(("check", "init", "lint", "test", "tflint", "validate"), Rank.CHECKS),
+    "apply": JobRank.APPLIES,
+    "plan": JobRank.PLANS,
+    "deploy": JobRank.DEPLOYS,
+    **dict.fromkeys(("fmt", "format", "hclfmt"), JobRank.FORMATS),
+    **dict.fromkeys(("check", "init", "lint", "test", "tflint", "validate"), JobRank.CHECKS),
 }
 """The first entry that a name contains decides, so `fmt-check` formats."""
 _TOOLS = ("terraform", "terragrunt", "tofu")
@@ -59,35 +61,36 @@ _REDIRECTION = re.compile(r"[\d&]?>+&?[ \t]*[^\s;|&)]+")
 _BEFORE_PROGRAM = re.compile(r"^\s*(?:(?:!|do|elif|else|env|if|sudo|then|time|until|while|\w+=\S*)(?:\s+|$))*")
 
 
-def job_rank(steps: Sequence[WorkflowStep]) -> Rank:
+def job_rank(steps: Sequence[WorkflowStep]) -> JobRank:
     """Return the highest rank of a job's commands and actions."""
-    return max((rank for step in steps for rank in _step_ranks(step) if rank), default=Rank.UNKNOWN)
+    return max((rank for step in steps for rank in _step_ranks(step) if rank), default=JobRank.UNKNOWN)
 
 
-def _step_ranks(step: WorkflowStep) -> Iterator[Rank | None]:
+def _step_ranks(step: WorkflowStep) -> Iterator[JobRank | None]:
     yield _name_rank(step.action)
     yield from (_name_rank(value) for name, value in step.inputs.items() if _COMMAND_INPUT.search(name))
     yield from map(_command_rank, _commands(step.script))
 
 
-def _command_rank(words: Sequence[str]) -> Rank | None:
+def _command_rank(words: Sequence[str]) -> JobRank | None:
     program, *arguments = words
     if _UTILITY.fullmatch(program):
         return None
     name = posixpath.basename(program)
     if name in _SCRIPT_RUNNERS:
         targets = _OPTION.sub("", " ".join(arguments)).split()
-        return max((_name_rank(target) or Rank.RUNS_SCRIPT for target in targets), default=Rank.RUNS_SCRIPT)
+        return max((_name_rank(target) or JobRank.RUNS_SCRIPT for target in targets), default=JobRank.RUNS_SCRIPT)
     if name not in _TOOLS and ("/" in program or program.startswith("$")):
-        return _name_rank(" ".join([name, *arguments])) or Rank.RUNS_SCRIPT
+        return _name_rank(" ".join([name, *arguments])) or JobRank.RUNS_SCRIPT
     if any(word in _TOOLS for word in (name, *arguments)):  # a wrapper such as `aws-vault` may come first
         subcommand = next((_RANK_BY_WORD[word] for word in arguments if word in _RANK_BY_WORD), None)
         has_variable = any(word.startswith("$") for word in arguments)  # such as `tofu $ACTION`
-        return subcommand or (Rank.RUNS_SCRIPT if has_variable else None)
-    return _RANK_BY_WORD.get(program, Rank.UNKNOWN)
+        return subcommand or (JobRank.RUNS_SCRIPT if has_variable else None)
+    # Other programs have their own `apply` or `plan`, as kubectl does, but `deploy` names a task of this repository.
+    return _RANK_BY_WORD.get(program) or (JobRank.DEPLOYS if "deploy" in arguments else JobRank.UNKNOWN)
 
 
-def _name_rank(name: str) -> Rank | None:
+def _name_rank(name: str) -> JobRank | None:
     """Return the rank that a name such as `dflook/tofu-apply` or `lint.sh` suggests."""
     words = re.findall(r"[a-z]+", name)
     return next((rank for word, rank in _RANK_BY_WORD.items() if word in words), None)

@@ -13,7 +13,7 @@ GitHub knows, such as `${{ vars.VERSION }}`, identifies the tool but has no pin.
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
-from nyl.project.scaffold.job_ranks import Rank, job_rank
+from nyl.project.scaffold.job_ranks import JobRank, job_rank
 from nyl.project.scaffold.tool_versions import release_order
 from nyl.project.scaffold.workflow_steps import WorkflowStep, steps_by_job
 
@@ -50,11 +50,11 @@ _PIN = re.compile(
 def workflow_tools(files: Mapping[str, bytes]) -> dict[str, list[str]]:
     """Return the pins of each tool that the workflows install, newest first. `files` are those under `.github`.
 
-    Only the jobs with the highest `Rank` count, because they are the most likely to have written the state. A job that
-    only checks the formatting never counts, because it may have any version of either tool.
+    Only the jobs with the highest `JobRank` count, because they are the most likely to have written the state. A job
+    that only checks the formatting never counts, because it may have any version of either tool.
     """
     jobs = [(job_rank(steps), steps) for steps in steps_by_job(files) if _tools_of(steps)]
-    highest = max((rank for rank, _ in jobs if rank > Rank.FORMATS), default=None)
+    highest = max((rank for rank, _ in jobs if rank > JobRank.FORMATS), default=None)
     pins_by_tool: dict[str, set[str]] = {}
     for steps in (steps for rank, steps in jobs if rank is highest):
         for tool, version in _tools_of(steps):

@@ -126,6 +126,12 @@ def test_a_job_that_applies_overrides_one_that_plans_or_runs_a_script(step: Any)
     assert workflow_tools({CI: workflow(*others, job(tofu("1.8.3"), step))}) == {"OpenTofu": ["1.8.3"]}
 
 
+@pytest.mark.parametrize("command", ["npm run deploy", "mise run deploy", "make deploy", "./scripts/deploy.sh prod"])
+def test_a_task_named_deploy_overrides_a_plan_or_another_script(command: str) -> None:
+    others = (job(tofu("1.11.2"), each) for each in runs("tofu plan", "./docs.sh", "curl -s $URL | bash"))
+    assert workflow_tools({CI: workflow(*others, job(tofu("1.8.3"), *runs(command)))}) == {"OpenTofu": ["1.8.3"]}
+
+
 def test_a_job_that_validates_counts_if_there_is_no_other() -> None:
     steps = tofu("1.8.8"), *runs("tofu fmt -check", "tofu validate")
     assert workflow_tools({CI: workflow(job(*steps))}) == {"OpenTofu": ["1.8.8"]}
