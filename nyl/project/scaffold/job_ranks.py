@@ -15,6 +15,7 @@ import posixpath
 import re
 from collections.abc import Iterator, Sequence
 from enum import IntEnum, auto
+from itertools import pairwise
 
 from nyl.project.scaffold.workflow_steps import WorkflowStep
 
@@ -81,13 +82,19 @@ def _command_rank(words: Sequence[str]) -> JobRank | None:
         targets = _OPTION.sub("", " ".join(arguments)).split()
         return max((_name_rank(target) or JobRank.RUNS_SCRIPT for target in targets), default=JobRank.RUNS_SCRIPT)
     if name not in _TOOLS and ("/" in program or program.startswith("$")):
-        return _name_rank(" ".join([name, *arguments])) or JobRank.RUNS_SCRIPT
+        non_paths = (word for word in arguments if "/" not in word)
+        return _name_rank(" ".join([name, *non_paths])) or JobRank.RUNS_SCRIPT
     if any(word in _TOOLS for word in (name, *arguments)):  # a wrapper such as `aws-vault` may come first
         subcommand = next((_RANK_BY_WORD[word] for word in arguments if word in _RANK_BY_WORD), None)
         has_variable = any(word.startswith("$") for word in arguments)  # such as `tofu $ACTION`
         return subcommand or (JobRank.RUNS_SCRIPT if has_variable else None)
-    # Other programs have their own `apply` or `plan`, as kubectl does, but `deploy` names a task of this repository.
-    return _RANK_BY_WORD.get(program) or (JobRank.DEPLOYS if "deploy" in arguments else JobRank.UNKNOWN)
+    return _RANK_BY_WORD.get(program) or _task_rank(arguments)
+
+
+def _task_rank(arguments: Sequence[str]) -> JobRank:
+    """Rank another program by its task, as in `npm run deploy`. A subcommand, as in `firebase deploy`, is no task."""
+    tasks = (task for verb, task in pairwise(arguments) if verb == "run")
+    return JobRank.DEPLOYS if JobRank.DEPLOYS in map(_name_rank, tasks) else JobRank.UNKNOWN
 
 
 def _name_rank(name: str) -> JobRank | None:

@@ -94,6 +94,7 @@ LINTS = [
     runs("terraform fmt -check"),
     runs("terraform fmt -check", "echo ok >> $GITHUB_STEP_SUMMARY"),
     runs("terraform fmt -check", "git diff --exit-code"),
+    runs("terraform output", "checkov -d deploy", "firebase deploy", "./scripts/validate.sh deploy/terraform"),
     runs('terraform fmt -check || { echo "Run terraform fmt to apply the formatting"; exit 1; }'),
     runs("# before terraform apply\nterraform validate 2>&1 | tee ./log\ncat <<EOF\nterraform apply\nEOF"),
     runs("terraform init", "make -C infra lint", "./scripts/validate.sh", "pip install checkov"),
@@ -126,7 +127,9 @@ def test_a_job_that_applies_overrides_one_that_plans_or_runs_a_script(step: Any)
     assert workflow_tools({CI: workflow(*others, job(tofu("1.8.3"), step))}) == {"OpenTofu": ["1.8.3"]}
 
 
-@pytest.mark.parametrize("command", ["npm run deploy", "mise run deploy", "make deploy", "./scripts/deploy.sh prod"])
+@pytest.mark.parametrize(
+    "command", ["npm run deploy:prod", "mise run deploy", "make deploy", "./scripts/deploy.sh prod"]
+)
 def test_a_task_named_deploy_overrides_a_plan_or_another_script(command: str) -> None:
     others = (job(tofu("1.11.2"), each) for each in runs("tofu plan", "./docs.sh", "curl -s $URL | bash"))
     assert workflow_tools({CI: workflow(*others, job(tofu("1.8.3"), *runs(command)))}) == {"OpenTofu": ["1.8.3"]}
