@@ -101,7 +101,7 @@ def _create(project: Repository, url: str, git_dir: Path, object_format: str, co
         repository = _open(project, url, staging, object_format)
         # Ignore the user's template and ref format. nyl can remove a killed fetch's locks only if refs are files.
         options = ("--bare", "--template=", f"--object-format={object_format}", "--initial-branch=none")
-        # GitPython 3.3 rejects --template, and 3.2 lacks the keyword that allows it, so nyl starts this command itself.
+        # GitPython rejects --template as unsafe, so nyl starts this command itself.
         repository.checked("-c", "init.defaultRefFormat=files", "init", *options)
         if copy_from and (copy_from / "HEAD").exists():
             git = _gitpython(repository.with_gitpython().checked)
