@@ -12,8 +12,10 @@ from tests.support.servers.kube_api import CONTEXT
 from tests.support.worlds.rollouts import ClusterWorld, deployment, hook, resource
 
 PAGE = "docs/integrations/teams.md"
+RELEASES = "docs/kubernetes/releases.md"
 TEAMS = ("payments", "search")
 TARGETS = [f"{team}-{stage}" for team in TEAMS for stage in ("staging", "production")]
+APPLY = "kubectl apply --server-side --force-conflicts --field-manager argocd-controller -f -"
 
 
 @pytest.fixture
@@ -54,15 +56,31 @@ def _follow_page(github):
     for script, _ in steps(PAGE):
         if not script.startswith("nyl reconcile"):
             run_script(script.replace("nyl init shop && cd shop", "nyl init"), world.root, world.environ)
+    world.write("cluster.yaml", code_block(RELEASES, "# cluster.yaml") + "  live: {context: main}\n")
     for team in TEAMS:
+        _share_cluster(world, team)
         _release(world, team, "v1")
     settings = (world.root / "nyl.toml").read_text()
     world.write("nyl.toml", settings.replace("[github]\n", '[github]\nsecrets = ["KUBECONFIG_BASE64"]\n'))
     world.nyl("update", "github")
     world.commit(push=False)
     assert github.merge(), github.log
-    world.shell(code_block(PAGE, "git fetch"))
+    world.git("fetch")
+    for target in TARGETS:
+        stage = target.partition("-")[2]
+        catalog = f"{target}/_nyl/catalog/application.argoproj.io/argocd/{target}-catalog.yaml"
+        world.shell(APPLY, world.git("show", f"origin/deploy/{stage}:{catalog}"))
     world.argocd.wait_until_synced(*(f"{target}-web" for target in TARGETS))
+
+
+def _share_cluster(world, team):
+    """Declare the page's target and unit for a team, a second target, and the tutorial's group with its label."""
+    example = code_block(PAGE, "apiVersion: k8s.gitops.nyl/v1").replace("payments", team)
+    target = example.partition("---\n")[0]
+    world.write(f"{team}.yaml", f"{example}---\n{target.replace('staging', 'production')}")
+    group = code_block(RELEASES, "# applications/shop/_application-group.yaml").replace("shop-", "")
+    group = group.replace("{name: shop}", "{name: shop, labels: {team: shop}}").replace("shop", team)
+    world.write(f"applications/{team}/_application-group.yaml", group)
 
 
 def _release(world, team, version, test="job"):

@@ -83,10 +83,12 @@ class _Warning(Struct, frozen=True):
 
 
 class _Record(Struct, frozen=True, rename="camel", omit_defaults=True):
-    """An entry of `releases` in the index, as docs/reference/state-format.md describes it."""
+    """An entry of `releases` in the index, for a Release with a chart, kustomization or remote manifest."""
 
     digest: str
+    """Covers the Release's inputs and its result."""
     versions: dict[str, str]
+    """The versions of nyl and of the tools that rendered the Release."""
     documents: list[_Document]
     defined_kinds: dict[str, KindScope] = {}
     """`RenderedRelease.scopes`: whether each kind that the Release's CRDs define is namespaced."""

@@ -34,7 +34,8 @@ SCHEMA: Mapping[str, Any] = {
             **SOURCE_SCHEMA,
             "description": "The build context directory. The first ignore file that exists excludes files from it: "
             "`<dockerfile>.containerignore`, `<dockerfile>.dockerignore`, `.containerignore` or `.dockerignore`. The "
-            "context never contains `.git`, and a Git LFS pointer in it is an error.",
+            "context never contains `.git`, and a Git LFS pointer in it is an error. An exception such as "
+            "`!**/*.proto` makes nyl search every ignored directory, so start each with a directory's name.",
         },
         "contexts": {
             "type": "object",
@@ -77,7 +78,8 @@ SCHEMA: Mapping[str, Any] = {
             "type": "object",
             "propertyNames": {"pattern": f"^[A-Za-z_][A-Za-z0-9_]*{_END}"},
             "description": "Values for the Dockerfile's `ARG` instructions. Non-string values are passed as JSON. "
-            "`NYL_BUILD_COMMIT` defaults to the build context's commit. `SOURCE_DATE_EPOCH` sets the date of the image "
+            "`NYL_BUILD_COMMIT` defaults to the build context's commit. A new commit alone does not rebuild the image, "
+            "so it can be an older commit that had the same files. `SOURCE_DATE_EPOCH` sets the date of the image "
             "and, except in Docker's classic image store, of its files. Without it, two builds with buildx get "
             "different digests, and buildah uses the commit's date. If the Dockerfile declares that `ARG`, even with "
             "a default, set a value here. Otherwise it gets the commit's date, and the steps after `WORKDIR` lose "

@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from tests.support.kubernetes.adoption import adopt, application, config_map
-from tests.support.manual import code_block
+from tests.support.manual import ROOT
 from tests.support.tools import jsonata, tool
 
 UPDATER = "apiVersion: argocd-image-updater.argoproj.io/v1alpha1\nkind: ImageUpdater\nmetadata: {name: images}\n"
@@ -41,10 +41,10 @@ Promise.all(queries.map(query => jsonata(query).evaluate(documents)))
 
 
 @pytest.mark.tools
-def test_the_guides_renovate_manager_finds_every_remote_chart(world):
+def test_the_examples_renovate_manager_finds_every_remote_chart(world):
     adopt(world, [application(world, name, source) for name, source in CHARTS.items()], "--offline")
     world.write("applications/default/edited.yaml", EDITED)
-    [manager] = json.loads(code_block("docs/kubernetes/from-argocd.md", '{\n  "customManagers"'))["customManagers"]
+    [manager] = json.loads((ROOT / "examples/github/renovate.json").read_text("utf-8"))["customManagers"]
     files = sorted(file for pattern in manager["managerFilePatterns"] for file in world.root.glob(pattern))
     documents = [document for file in files for document in yaml.safe_load_all(file.read_text())]
 

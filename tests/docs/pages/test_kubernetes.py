@@ -10,7 +10,7 @@ import yaml
 
 from tests.support.actions.hosting import Hosting
 from tests.support.kubernetes.tools import helm
-from tests.support.manual import Step, code_block, follow, steps
+from tests.support.manual import ROOT, Step, code_block, follow, steps
 from tests.support.servers.git_host import serve_git_host
 from tests.support.tools import tool
 from tests.support.worlds.world import World
@@ -74,7 +74,7 @@ def test_the_diff_recipe_prints_no_secret_data(tmp_path: Path) -> None:
 
 
 def test_the_workflow_passes_actionlint(tmp_path: Path) -> None:
-    workflow = code_block("docs/kubernetes/publishing.md", "name: publish")
+    workflow = (ROOT / "examples/github/publish.yml").read_text("utf-8")
     assert yaml.safe_load(workflow)["permissions"] == {"contents": "write"}
     follow(tmp_path, Step(f"{tool('actionlint')} - <<'EOF'\n{workflow}EOF"))
 

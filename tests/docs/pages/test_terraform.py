@@ -10,6 +10,17 @@ from tests.support.manual import ROOT, Step, follow, steps
 from tests.support.tools import terraform, tool
 
 ADOPTING = "docs/getting-started/adopting.md"
+APPLIED_MODULE = """
+git init -q -b main && echo .terraform/ > .gitignore && mkdir -p live/prod/app
+cat > live/prod/app/main.tf <<END
+terraform {
+  backend "local" { path = "$(mktemp -d)/app.tfstate" }
+}
+resource "terraform_data" "app" { input = "v1" }
+END
+terraform -chdir=live/prod/app init
+terraform -chdir=live/prod/app apply -auto-approve
+"""
 MAKEFILE_MODULE = """
 git init -q -b main && echo .terraform/ > .gitignore && mkdir -p infra/vars
 echo "workspace_dir = \\"$(mktemp -d)\\"" > infra/backend.hcl
@@ -28,6 +39,26 @@ for name in dev prod; do
   echo yes | make apply ENV=$name
 done
 nyl discover --kind Terraform --write
+"""
+TERRAGRUNT_REPOSITORY = """
+git init -q -b main && echo .terragrunt-cache/ > .gitignore && mkdir -p live/prod/app modules/app
+cat > root.hcl <<END
+terraform_binary = "terraform"
+remote_state {
+  backend  = "local"
+  generate = { path = "backend.tf", if_exists = "overwrite" }
+  config   = { path = "$(mktemp -d)/app.tfstate" }
+}
+END
+cat > live/prod/app/terragrunt.hcl <<'END'
+include "root" { path = find_in_parent_folders("root.hcl") }
+terraform { source = "../../../modules/app" }
+inputs = { release = "v1" }
+END
+cat > modules/app/main.tf <<'END'
+variable "release" {}
+resource "terraform_data" "app" { input = var.release }
+END
 """
 LATER_SCRIPT = """
 echo 'output "host" { value = var.host }' >> infra/main.tf
@@ -76,9 +107,9 @@ def test_a_makefiles_later_script_runs_after_every_apply(tmp_path: Path) -> None
 @pytest.mark.long
 def test_module_is_adopted_without_changes(tmp_path: Path) -> None:
     terraform()
-    sample, *adoption = takewhile(precedes_makefile, steps(ADOPTING))
+    adoption = takewhile(precedes_makefile, steps(ADOPTING))
     keep, compare = Step("cp ../*/app.tfstate ../before"), Step("cmp ../*/app.tfstate ../before")
-    output = follow(tmp_path, sample, keep, *adoption, compare)
+    output = follow(tmp_path, Step(APPLIED_MODULE), keep, *adoption, compare)
     assert re.search(r"app +Terraform +executed", output)
 
 
@@ -93,7 +124,8 @@ def test_module_is_deployed(tmp_path: Path) -> None:
 def test_terragrunt_repository_is_adopted(tmp_path: Path) -> None:
     terraform()
     tool("terragrunt")
-    output = follow(tmp_path, "docs/guide/terragrunt.md", Step("grep terraform_data ../*/app.tfstate"))
+    is_applied = Step("grep terraform_data ../*/app.tfstate")
+    output = follow(tmp_path, Step(TERRAGRUNT_REPOSITORY), "docs/guide/terragrunt.md", is_applied)
     assert re.search(r"app +Terraform +executed", output)
 
 

@@ -1,4 +1,4 @@
-"""The manual's notification workflow, under act and with a webhook on the loopback interface."""
+"""The example's notification workflow, under act and with a webhook on the loopback interface."""
 
 import subprocess
 import sys

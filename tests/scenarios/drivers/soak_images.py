@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from scripts.soaking.releases import installed
-from tests.support.manual import code_block
+from tests.support.manual import ROOT, code_block
 from tests.support.process.processes import Invocation, run_nyl
 from tests.support.servers.base_image import push_shell_image
 from tests.support.servers.docker_engine import STORE, DockerEngine, docker_engine
@@ -156,11 +156,9 @@ def test_latest_stops_neither_a_rollback_nor_the_fix(shop: Shop, engine: DockerE
     assert release("--end-rollback") != first
 
 
-def test_the_guides_copy_keeps_the_digest_and_rolls_back(shop: Shop) -> None:
+def test_the_recipes_copy_keeps_the_digest_and_rolls_back(shop: Shop) -> None:
     other = started(shop.tmp / "other-registry")
-    recipe = code_block(GUIDE, "apiVersion: units.gitops.nyl/v1\nkind: Command\nmetadata: {name: copy}").replace(
-        "prod.example.com", other.address
-    )
+    recipe = (ROOT / "examples/recipes/copy.yaml").read_text("utf-8").replace("prod.example.com", other.address)
     shop.write("units/copy.yaml", recipe.replace("{name: copy}", "{name: copy, labels: {role: copy}}"))
     values = {"image": {"select": {"unit": "web", "artifact": "image", "pointer": "/reference"}}}
     path = {"from": {"environment": "dev"}, "to": {"environment": "prod"}, "values": values}

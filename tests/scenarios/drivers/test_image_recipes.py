@@ -1,8 +1,8 @@
-"""Promoted images, and their recipes in the guide to images, with real registries."""
+"""Promoted images, and their recipes, with real registries."""
 
 import pytest
 
-from tests.support.manual import code_block
+from tests.support.manual import ROOT
 from tests.support.servers.image_registry import image_registry, started
 from tests.support.tools import docker_programs, skopeo
 from tests.support.worlds.declarations import from_unit, resource
@@ -14,9 +14,7 @@ IN_PROD = {"in": "prod"}
 
 
 def recipe(name):
-    text = code_block(
-        "docs/guide/images.md", f"apiVersion: units.gitops.nyl/v1\nkind: Command\nmetadata: {{name: {name}}}"
-    )
+    text = (ROOT / f"examples/recipes/{name}.yaml").read_text("utf-8")
     return text.replace(f"{{name: {name}}}", f"{{name: {name}, labels: {{in: prod}}}}")
 
 

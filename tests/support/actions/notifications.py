@@ -1,20 +1,18 @@
-"""Run the manual's notification workflow under act."""
+"""Run the example's notification workflow under act."""
 
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from tests.support.actions.act import run_act
 from tests.support.actions.events import REPOSITORY, Event
-from tests.support.manual import code_block
+from tests.support.manual import ROOT
 from tests.support.tools import tool
 
-PAGE = "docs/integrations/notifications.md"
-WORKFLOW = ".github/workflows/notify.yml"
+PAGE = "docs/integrations/github-setups.md"
 
 
 def recipe() -> str:
-    """Return the workflow as the manual prints it."""
-    return code_block(PAGE, f"# {WORKFLOW}\n")
+    return (ROOT / "examples/github/notify.yml").read_text("utf-8")
 
 
 def completed_run(

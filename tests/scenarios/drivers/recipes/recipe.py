@@ -1,4 +1,4 @@
-"""The base of the projects that use a unit from the page of recipes."""
+"""The base of the projects that use a unit from `examples/recipes`."""
 
 import subprocess
 from abc import ABC, abstractmethod
@@ -8,16 +8,16 @@ from typing import Any
 import yaml
 
 from tests.support.environment import TOOLS
-from tests.support.manual import code_block
+from tests.support.manual import ROOT
 from tests.support.worlds.world import World
 
 
 def documented(name: str) -> dict[str, Any]:
-    return yaml.safe_load(code_block("docs/guide/recipes.md", f"# units/{name}.yaml"))
+    return yaml.safe_load((ROOT / f"examples/recipes/{name}.yaml").read_text("utf-8"))
 
 
 def declare(world: World, name: str, **fields: Any) -> World:
-    """Write the page's unit, with additional fields in its spec."""
+    """Write the recipe's unit, with additional fields in its spec."""
     unit = documented(name)
     unit["spec"] |= fields
     return world.write(f"units/{name}.yaml", yaml.safe_dump(unit))

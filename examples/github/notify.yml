@@ -1,9 +1,5 @@
-# Notifications
-
-To report failed deployments in Slack, add this workflow next to the [generated ones](github.md):
-
-```yaml
-# .github/workflows/notify.yml
+# Reports failed and cancelled runs in Slack. For another service, change the object that jq builds. The commit's subject
+# is untrusted text, so never insert it with an expression, and escape that service's mentions, such as @everyone.
 name: notify
 
 on: # zizmor: ignore[dangerous-triggers] the job runs no code from the commit
@@ -44,19 +40,3 @@ jobs:
           # --fail accepts a redirect, which would lose the message.
           curl --silent --show-error --fail --location --max-redirs 0 --max-time 30 --output /dev/null \
             --header 'Content-Type: application/json' --data-binary @message.json "$WEBHOOK_URL"
-```
-
-Create an incoming webhook in Slack, store its URL as the repository secret `NOTIFY_WEBHOOK_URL`, and merge the workflow.
-Every failed or cancelled run now sends one message:
-
-```text
-nyl reconcile in acme/shop: failure
-Commit: Raise the cache size
-https://github.com/acme/shop/actions/runs/4711
-```
-
-A run also fails if a unit needs approval, the environment is paused, a reviewer rejects the job, or a check finds
-[drift](../operations/drift.md). A job that waits for its reviewer sends no message.
-
-For another service, change the object that `jq` builds. The commit's subject is untrusted text, so never insert it with
-`${{ }}`, and escape that service's mentions, such as `@everyone`.

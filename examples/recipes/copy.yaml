@@ -1,0 +1,18 @@
+# Copies a promoted image to another registry. Log in to both registries, and deploy `{fromUnit: {unit: copy, output:
+# image}}`. `--prefer-index=false` keeps the digest.
+apiVersion: units.gitops.nyl/v1
+kind: Command
+metadata: {name: copy}
+spec:
+  command: |
+    digest=${SOURCE##*:}
+    docker buildx imagetools inspect "$TARGET:nyl-sha256-$digest" > /dev/null 2>&1 ||
+      docker buildx imagetools create --prefer-index=false --tag "$TARGET:nyl-sha256-$digest" "$SOURCE" || exit
+    echo "{\"image\": \"$TARGET@sha256:$digest\"}" > "$NYL_OUTPUTS"
+  env:
+    optional: ['DOCKER_*']
+    values:
+      SOURCE: {fromPromotion: {path: dev-to-prod, value: image}}
+      TARGET: prod.example.com/web
+  idempotent: true
+  outputs: {image: {type: string}}
