@@ -1,6 +1,6 @@
 """Measure nyl and its baselines in the same run, and exit with 1 if a goal is missed.
 
-Without --only, this runs the groups of docs/project/performance.md and prints that page's figures last.
+Without --only, this runs the default groups and prints their figures last, as tables for docs/project/performance.md.
 
 No workload measures renames without `movedFrom`, approvals, scanning a checkout without inotify, or updating the list
 of Terraform state owners. Their cost per unit grows with the project.
@@ -52,7 +52,7 @@ PAGE: _Groups = {
     "memory": memory,
     "images": images,
 }
-"""The groups that the Performance page shows, in its order."""
+"""The default groups. The Performance page shows a selection of their figures."""
 BENCHMARKS: _Groups = {
     **PAGE,
     "aws": aws_provider,

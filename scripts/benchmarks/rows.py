@@ -22,7 +22,7 @@ class Row:
     """The highest acceptable figure."""
     baseline_value: str = ""
     on_page: bool = True
-    """Whether the Performance page shows this row, provided that it shows its group."""
+    """Whether the tables for the Performance page include this row, provided that they include its group."""
     unit: str = ""
     """The unit of a plain number."""
 
@@ -32,7 +32,7 @@ class Row:
         return self.figure <= self.goal
 
     def off_page(self) -> Row:
-        """Return a copy that the Performance page omits."""
+        """Return a copy that the tables for the Performance page omit."""
         return replace(self, on_page=False)
 
 
