@@ -134,6 +134,22 @@ def test_no_printed_rollback_undoes_a_resumed_units_fix(resumed, script):
     assert "--unit web" not in " ".join(advised)
 
 
+def test_a_revision_with_a_resumed_units_bug_is_restored_without_that_unit(released):
+    run(released, ROLL_BACK_WEB)
+    good_api = released.unit("api", script=": fixed").commit()
+    released.reconcile(exits=None)
+    released.unit("web", script=": fixed").unit("api", script=": broken again").commit()
+    run(released, RESUME)
+    released.reconcile()
+
+    hold, roll_back = printed(run(released.forget(), f"{ROLL_BACK} --revision {good_api}"), REFUSED)
+
+    assert released.ran() == []
+    assert run(released, hold).code == 0
+    run(released, roll_back)
+    assert released.ran() == ["api"]
+
+
 def test_a_units_rollback_deploys_a_merged_rotation(login):
     assert run(login, ROLL_BACK_WEB).code == 0
 

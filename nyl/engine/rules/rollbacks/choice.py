@@ -168,6 +168,8 @@ def choose(situation: Situation, revision: str | None, undone: str | None = None
 
     # Find the steps. `with_expiring_promotions` makes each `nyl promote` fail if another promotion comes first.
     run = _run_to_restore(situation, commit, is_repeat=is_repeat)
+    if run is not None and not is_repeat:
+        _check_no_resumed_units(situation, run)
     steps = with_expiring_promotions(_restoring_commands(situation, commit, run), situation.sequence)
     *promotions, reconcile = steps
 
@@ -399,6 +401,16 @@ def _run_to_restore(situation: Situation, commit: str, *, is_repeat: bool) -> Pa
     # Skip the runs of rollbacks, which do not show which units the original deployment had left out.
     runs = (run for run in situation.history.runs() if run.commit == commit and run.pause is None)
     return next((run for run in runs if used_promotions(run, required_promotions)), None)
+
+
+def _check_no_resumed_units(situation: Situation, run: PastRun) -> None:
+    """Refuse a commit that only looks good in the history, because a unit was rolled back while it was deployed."""
+    if resumed := run.resumed_units():
+        name = situation.environment.name
+        why = f"{run.commit[:12]} may have the version of {enumerated(resumed)} that was rolled back"
+        hold = command("hold", name, unit=tuple(resumed), reason=ROLLBACK_REASON)
+        steps = run_steps([hold, _next_rollback(situation, run.commit)])
+        raise refusal(name, why, Sentence("to roll back only the other units, ", steps))
 
 
 def _restoring_commands(situation: Situation, commit: str, run: PastRun | None) -> tuple[CommandLine, ...]:

@@ -56,7 +56,7 @@ class Run:
         return []
 
     def resumed_units(self):
-        return []
+        return ["db"] if "resumed" in self.options else []
 
     def executed_without_failure(self):
         return self.has_changes and "failed" not in self.options
@@ -74,7 +74,8 @@ def situation(history, incident=None, **facts):
     """Play a history. `p>v1` promotes a commit, `a>v1` and `b>v1` promote its values, and `p<v1` rolls back.
 
     `v3=21:source` is a run of v3 with --source, after which `web` has the key 2 and `db` the key 1. By default, `web`
-    has the commit's number. With `:waits`, `db` awaits approval.
+    has the commit's number. With `:waits`, `db` awaits approval. With `:resumed`, `db` was rolled back then, and has
+    been resumed since.
     """
     runs, records, position, applied = [], [], SourcePosition(), 0
     for step in history.removesuffix(" repair").split():
@@ -413,3 +414,15 @@ def test_another_deployment_or_promotion_supersedes_the_plan(rollback, since):
     with pytest.raises(NylError) as caught:
         remaining(rollback, since)
     assert caught.value.diagnostic.code is Code.SOURCE_SUPERSEDED
+
+
+def test_a_revision_at_which_a_unit_was_rolled_back_needs_a_hold_of_that_unit():
+    hold, rollback = commands_of(refused("v1 v2:resumed v3", "v2").fix)
+
+    assert (hold.name, list(hold.values("unit"))) == ("hold", ["db"])
+    assert list(rollback.values("revision")) == ["v2..v3"]
+    assert chosen("v1 v2:resumed v3", "v1") == "v1:source"
+
+
+def test_a_rollback_can_be_repeated_after_a_unit_was_resumed():
+    assert chosen("v1:resumed v2 v1:source") == "v1:source again"
