@@ -1,9 +1,10 @@
-# Copies a promoted image to another registry. Log in to both registries, and deploy `{fromUnit: {unit: copy, output:
-# image}}`. `--prefer-index=false` keeps the digest.
+# Copies a promoted image to production's registry. `--prefer-index=false` keeps the digest.
+# Log in to both registries, and deploy `{fromUnit: {unit: copy, output: image}}`.
 apiVersion: units.gitops.nyl/v1
 kind: Command
 metadata: {name: copy}
 spec:
+  enabled: '{{ (environment.metadata.name == "prod") | native }}'
   command: |
     digest=${SOURCE##*:}
     docker buildx imagetools inspect "$TARGET:nyl-sha256-$digest" > /dev/null 2>&1 ||
@@ -12,7 +13,7 @@ spec:
   env:
     optional: ['DOCKER_*']
     values:
-      SOURCE: {fromPromotion: {path: dev-to-prod, value: image}}
+      SOURCE: {fromPromotion: {path: release, value: image}}
       TARGET: prod.example.com/web
   idempotent: true
   outputs: {image: {type: string}}

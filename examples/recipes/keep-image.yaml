@@ -1,10 +1,17 @@
-# Tags the promoted image as `prod`, so that a registry's cleanup rule can exempt it. Select this unit only in `prod`,
-# and add it to the deployment's `dependsOn`.
+# Tags the promoted image as `prod`, so that a registry's cleanup rule can exempt it. If the deployment has its own unit
+# in `prod`, add this one to its `dependsOn`.
 apiVersion: units.gitops.nyl/v1
 kind: Command
 metadata: {name: keep-image}
 spec:
+  enabled: '{{ (environment.metadata.name == "prod") | native }}'
   command: skopeo copy --all --preserve-digests "docker://$IMAGE" "docker://${IMAGE%@*}:prod"
-  verify: skopeo inspect --raw "docker://$IMAGE" > /dev/null || exit 2
+  verify: |
+    skopeo inspect --raw "docker://${IMAGE%@*}:prod" > manifest 2> error || {
+      cat error
+      if grep -q 'manifest unknown' error; then exit 2; fi
+      exit 1
+    }
+    [ "$(skopeo manifest-digest manifest)" = "${IMAGE#*@}" ] || { echo 'The tag prod has moved.'; exit 2; }
   env: {values: {IMAGE: {fromPromotion: {path: release, value: image}}}}
   idempotent: true

@@ -162,13 +162,13 @@ def test_the_recipes_copy_keeps_the_digest_and_rolls_back(shop: Shop) -> None:
     shop.write("units/copy.yaml", recipe.replace("{name: copy}", "{name: copy, labels: {role: copy}}"))
     values = {"image": {"select": {"unit": "web", "artifact": "image", "pointer": "/reference"}}}
     path = {"from": {"environment": "dev"}, "to": {"environment": "prod"}, "values": values}
-    shop.write("path.yaml", resource("gitops.nyl/v1", "PromotionPath", "dev-to-prod", path))
-    source = {"fromPromotion": {"path": "dev-to-prod"}}
+    shop.write("path.yaml", resource("gitops.nyl/v1", "PromotionPath", "release", path))
+    source = {"fromPromotion": {"path": "release"}}
     shop.environment("prod", unitSelector={"matchLabels": {"role": "copy"}}, source=source)
     shop.image().environment(unitSelector={"matchLabels": {"role": "build"}}).initialise("dev", "prod")
 
     def promote(digest: str, *options: str) -> None:
-        shop.nyl("promote", "dev-to-prod", *options)
+        shop.nyl("promote", "release", *options)
         shop.reconcile("-e", "prod")
         assert shop.nyl("get", "output", "copy/image", "-e", "prod").stdout.strip() == f"{other.address}/web@{digest}"
         assert other.files("web", digest) == shop.registry.files(shop.name, digest)

@@ -53,6 +53,9 @@ def test_a_tag_marks_the_image_that_prod_runs_and_a_deleted_image_is_not_deploye
     assert registry.digest("kept", "prod") == first
 
     world.nyl("verify", *PROD)
+    registry.retag("kept", "prod", second)
+    assert "The tag prod has moved." in world.nyl("verify", *PROD, exits=3).stdout
+    world.reconcile(*PROD)
     registry.delete("kept", first)
     assert "NYL-VERIFY-DRIFT" in world.report("verify", *PROD, exits=3).codes
     assert world.reconcile(*PROD, exits=None).verdicts("prod") == {"keep-image": "failed", "deploy": "blocked"}
@@ -66,10 +69,10 @@ def test_a_rollback_uses_the_copy_of_an_image_that_dev_has_deleted(world):
     world.environ |= {"DOCKER_CONFIG": str(world.tmp / "docker"), "DOCKER_HOST": f"unix://{world.tmp}/no-engine"}
     world.write("units/copy.yaml", recipe("copy").replace("prod.example.com", other.address))
     world.unit("deploy", labels=IN_PROD, values={"image": from_unit("copy", "image")})
-    declare_stages(world, "dev-to-prod")
+    declare_stages(world, "release")
     digests = []
     for version in ("v1", "v2"):
-        digests.append(promote(world, "dev-to-prod", "copied", version))
+        digests.append(promote(world, "release", "copied", version))
         world.reconcile(*PROD)
     image_registry().delete("copied", digests[0])
     world.forget().nyl("rollback", *PROD, "--yes")
