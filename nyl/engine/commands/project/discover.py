@@ -204,7 +204,7 @@ def _module_problems(proposal: DiscoveryProposal, skipped: Mapping[str, str]) ->
     """Yield each problem to print as a warning, with its module's directory."""
     unknown_kind_warning = AdoptionProblem(
         f"No lock file or version file identifies the tool; using {proposal.assumed_kind}.",
-        "choose the tool with --kind, or edit `kind` in the written units",
+        "pass --kind before the units are written, or edit their `kind` afterwards",
     )
     requested = proposal.requested_units
     for draft, spec in requested:
