@@ -1,5 +1,5 @@
-# Publishes a target's tree after each merge. Set the repository variable NYL to nyl's Git URL, and add a step that
-# installs Helm if you use charts.
+# Publishes a target's tree after each merge. Add a step that installs Helm if you use charts.
+# Set the repository variable NYL to git+https://github.com/OWNER/nyl@COMMIT.
 name: publish
 on:
   push:
@@ -12,6 +12,8 @@ jobs:
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
+        with: {python-version: '3.15'}
       - run: pip install "$NYL"
         env:
           NYL: ${{ vars.NYL }}

@@ -1,4 +1,5 @@
-# Uploads the status page every hour, even if a unit has failed. Replace OWNER/nyl@COMMIT with the action's location.
+# Uploads the status page every hour, even if a unit has failed.
+# Replace OWNER/nyl@COMMIT with the action's location from nyl-plan.yml.
 name: nyl status
 on:
   schedule: [{cron: "17 * * * *"}]
