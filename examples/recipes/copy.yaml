@@ -1,4 +1,6 @@
 # Copies a promoted image to production's registry. `--prefer-index=false` keeps the digest.
+#
+# Add the labels that the `unitSelector` of `prod` requires, and match `path` and `value` to your PromotionPath.
 # Log in to both registries, and deploy `{fromUnit: {unit: copy, output: image}}`.
 apiVersion: units.gitops.nyl/v1
 kind: Command

@@ -1,5 +1,7 @@
-# Tags the promoted image as `prod`, so that a registry's cleanup rule can exempt it. If the deployment has its own unit
-# in `prod`, add this one to its `dependsOn`.
+# Tags the promoted image as `prod`, so that a registry's cleanup rule can exempt it.
+#
+# Add the labels that the `unitSelector` of `prod` requires, or this unit never runs. Match `path` and `value` to your
+# PromotionPath. If the deployment's unit runs only in `prod`, add this one to its `dependsOn`.
 apiVersion: units.gitops.nyl/v1
 kind: Command
 metadata: {name: keep-image}

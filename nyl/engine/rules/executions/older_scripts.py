@@ -86,8 +86,8 @@ def waiting_warning(environment: str, rows: Sequence[UnitReport]) -> Diagnostic 
         f"{script_names(scripts)}"
     )
     approval = _approving_all(environment, scripts, waiting)
-    exception = "leave out any migration or one-off script, which then waits until you deploy the fix"
-    fix = Sentence(exception, ", and run ", approval, "; ", DECLARATION_ADVICE)
+    exception = "do not approve a migration or a one-off script, which waits until you deploy the fix"
+    fix = Sentence(exception, "; to approve every script, run ", approval, "; ", DECLARATION_ADVICE)
     return Diagnostic(Code.APPROVAL_MISSING, message, fix, Severity.WARNING, environment, waiting[0].unit)
 
 

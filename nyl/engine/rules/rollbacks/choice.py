@@ -168,7 +168,7 @@ def choose(situation: Situation, revision: str | None, undone: str | None = None
 
     # Find the steps. `with_expiring_promotions` makes each `nyl promote` fail if another promotion comes first.
     run = _run_to_restore(situation, commit, is_repeat=is_repeat)
-    if run is not None and not is_repeat:
+    if run is not None:
         _check_no_resumed_units(situation, run)
     steps = with_expiring_promotions(_restoring_commands(situation, commit, run), situation.sequence)
     *promotions, reconcile = steps
@@ -410,7 +410,8 @@ def _check_no_resumed_units(situation: Situation, run: PastRun) -> None:
         why = f"{run.commit[:12]} may have the version of {enumerated(resumed)} that was rolled back"
         hold = command("hold", name, unit=tuple(resumed), reason=ROLLBACK_REASON)
         steps = run_steps([hold, _next_rollback(situation, run.commit)])
-        raise refusal(name, why, Sentence("to roll back only the other units, ", steps))
+        fix = Sentence("to roll back only the other units, ", steps, "; keep the hold until a newer commit is deployed")
+        raise refusal(name, why, fix)
 
 
 def _restoring_commands(situation: Situation, commit: str, run: PastRun | None) -> tuple[CommandLine, ...]:

@@ -424,5 +424,5 @@ def test_a_revision_at_which_a_unit_was_rolled_back_needs_a_hold_of_that_unit():
     assert chosen("v1 v2:resumed v3", "v1") == "v1:source"
 
 
-def test_a_rollback_can_be_repeated_after_a_unit_was_resumed():
-    assert chosen("v1:resumed v2 v1:source") == "v1:source again"
+def test_repeating_a_rollback_does_not_return_to_a_resumed_units_bug():
+    assert "version of db that was rolled back" in refused("v1:resumed v2 v1:source").message
