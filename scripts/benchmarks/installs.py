@@ -28,4 +28,10 @@ def install_release(folder: Path, release: str) -> Path:
     source = folder / "source"
     source.mkdir(parents=True)
     subprocess.run(["tar", "-x"], input=archive.stdout, cwd=source, check=True)
-    return install_nyl(folder, source, [RELEASE_CONSTRAINT])
+    return install_nyl(folder, source, [RELEASE_CONSTRAINT] if _needs_constraint(release) else [])
+
+
+def _needs_constraint(release: str) -> bool:
+    """The releases after 0.13.0 require a GitPython that `RELEASE_CONSTRAINT` excludes."""
+    is_ancestor = ["git", "merge-base", "--is-ancestor", revision_of(release), revision_of("0.13.0")]
+    return subprocess.run(is_ancestor, cwd=ROOT).returncode == 0
