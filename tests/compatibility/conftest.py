@@ -7,18 +7,18 @@ from pathlib import Path
 import pytest
 
 from scripts.versions import RELEASES
-from tests.compatibility.snapshot import FIXTURE, restore, use_fixed_url
+from tests.compatibility.snapshot import FIXTURE, PREVIOUS, restore, use_fixed_url
 from tests.support.environment import IS_EXHAUSTIVE
 from tests.support.servers.state_server import StateServer, state_server
 from tests.support.suites import suite_of
 from tests.support.tools import tofu
 from tests.support.worlds.world import World
 
-_QUICK = f"test_an_upgrade_runs_no_unit_after_a_rollback[{RELEASES[-1]}]"
+_QUICK = f"test_an_upgrade_runs_no_unit_after_a_rollback[{PREVIOUS}]"
 
 
 def pytest_itemcollected(item: pytest.Function) -> None:
-    """Restoring a project takes too long for the quick suite, which therefore opens only the latest one, once."""
+    """Restoring a project takes too long for the quick suite, which therefore opens only one, once."""
     if "world" in item.fixturenames and item.name != _QUICK:
         item.add_marker("slow")
 
@@ -26,18 +26,21 @@ def pytest_itemcollected(item: pytest.Function) -> None:
 # Run first, because other hooks deselect some of a test's releases.
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Function]) -> None:
-    """Run a test with its newest release, as a `long` test with its oldest, and with the others only if exhaustive."""
+    """Run a test with the previous release, or else the nearest one. Mark the others `long`.
+
+    Only an exhaustive run includes the releases between that one and the test's oldest.
+    """
     tests = defaultdict(dict)
     for item in filter(_may_omit_releases, items):
         tests[item.function][item] = RELEASES.index(item.callspec.params["release"])
     omitted = set()
     for cases in tests.values():
         oldest = min(cases.values())
-        newest = max(cases.values())
+        nearest = min(cases.values(), key=lambda position: abs(position - RELEASES.index(PREVIOUS)))
         for item, position in cases.items():
-            if position != newest:
+            if position != nearest:
                 item.add_marker("long")
-            if oldest < position < newest and not IS_EXHAUSTIVE:
+            if oldest < position < nearest and not IS_EXHAUSTIVE:
                 omitted.add(item)
     config.hook.pytest_deselected(items=list(omitted))
     items[:] = [item for item in items if item not in omitted]

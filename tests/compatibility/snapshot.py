@@ -11,11 +11,15 @@ from urllib.parse import quote_from_bytes, unquote_to_bytes
 
 import pytest
 
+from nyl import __version__
 from scripts.versions import COMMITS, RELEASES
 from tests.support.worlds.world import World
 
 FIXTURE = Path(__file__).with_name("fixture")
 """Contains a directory for each release, named after its version."""
+
+PREVIOUS = next(release for release in reversed(RELEASES) if release != __version__)
+"""The release that users upgrade from. One with the current version has the same code, so it proves no upgrade."""
 
 _UNESCAPED = string.punctuation.replace("%", "") + " \t\n"
 

@@ -1,4 +1,4 @@
-"""Current code obeys and ends the pause that record_paused.py left, also in the last release's workflows."""
+"""Current code obeys and ends the pause that record_paused.py left, also in the previous release's workflows."""
 
 import json
 import shutil
@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.compatibility.record_paused import declare_app
-from tests.compatibility.snapshot import FIXTURE, RELEASES, restore, since
+from tests.compatibility.snapshot import FIXTURE, PREVIOUS, restore, since
 from tests.support.actions.hosting import Hosting
 from tests.support.servers.git_host import serve_git_host
 from tests.support.worlds.world import World
@@ -30,7 +30,7 @@ def pause(release: str) -> dict[str, str]:
 
 @pytest.fixture
 def github(world: World) -> Iterator[Hosting]:
-    shutil.copytree(FIXTURE / RELEASES[-1] / "workflows", world.root / ".github/workflows")
+    shutil.copytree(FIXTURE / PREVIOUS / "workflows", world.root / ".github/workflows")
     world.commit("Add the workflows")
     with serve_git_host(world) as host:
         yield Hosting(host)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.compatibility.snapshot import FIXTURE, RELEASES, restore
+from tests.compatibility.snapshot import FIXTURE, PREVIOUS, RELEASES, restore
 from tests.support.kubernetes.tools import helm
 from tests.support.manual import ROOT
 from tests.support.servers.github_server import TOKEN, serve_github
@@ -29,7 +29,7 @@ def printed(start: str, environment: str = "", unit: str = "") -> list[str]:
     return [placeholders.get(word, word) for word in command.split()]
 
 
-@pytest.mark.parametrize(("release", "update_exits"), [(RELEASES[0], 1), (RELEASES[-1], 0)])
+@pytest.mark.parametrize(("release", "update_exits"), [(RELEASES[0], 1), (PREVIOUS, 0)])
 def test_the_steps_of_every_upgrade(world: World, release: str, update_exits: int) -> None:
     helm()
     shutil.copytree(FIXTURE / release / "workflows", world.root / ".github/workflows")
