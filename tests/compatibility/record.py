@@ -355,7 +355,8 @@ def record_rejections(world: World) -> None:
     world.unit("candidate", labels=labels).unit("site", labels=live).initialise("testing", "live")
 
     def deploy(tag: str, result: str) -> str:
-        world.unit("candidate", labels=labels, arguments=[tag]).unit("site", labels=live, arguments=[tag])
+        world.unit("candidate", labels=labels, arguments=[tag])
+        world.unit("site", labels=live, arguments=[tag], idempotent=True)
         commit = world.commit(f"Release {tag}")
         world.git("push", "-q", "origin", f"HEAD:refs/tags/{tag}")
         world.reconcile("-e", "testing")

@@ -12,7 +12,10 @@ from pathlib import Path
 from tests.compatibility import (
     record_builds,
     record_earlier_tags,
+    record_freeze,
     record_generator,
+    record_hotfix_units,
+    record_interrupted_teardown,
     record_masked_addresses,
     record_nested_roots,
     record_outlines,
@@ -32,6 +35,7 @@ from tests.compatibility import (
     record_summaries,
     record_terragrunt_adoption,
     record_tree_preview,
+    record_unit_rollback,
     record_unlisted_reads,
     record_updates,
 )
@@ -41,7 +45,10 @@ from tests.compatibility.snapshot import FIXTURE, save
 PROJECTS = {
     "builds": record_builds.record,
     "earlier-tags": record_earlier_tags.record,
+    "freeze": record_freeze.record,
     "generator": record_generator.record,
+    "hotfix-units": record_hotfix_units.record,
+    "interrupted-teardown": record_interrupted_teardown.record,
     "masked-addresses": record_masked_addresses.record,
     "nested-roots": record_nested_roots.record,
     "outlines": record_outlines.record,
@@ -61,6 +68,7 @@ PROJECTS = {
     "summaries": record_summaries.record,
     "terragrunt": record_terragrunt_adoption.record,
     "tree-preview": record_tree_preview.record,
+    "unit-rollback": record_unit_rollback.record,
     "unlisted-reads": record_unlisted_reads.record,
     "updates": record_updates.record,
 }

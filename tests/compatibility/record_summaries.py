@@ -16,7 +16,8 @@ def record(world: World, _release: str) -> None:
     world.write("launch.yaml", resource("gitops.nyl/v1", "PromotionPath", "launch", path))
     world.initialise("testing", "live")
     for tag, result in {"stable": "pass", "rolled-back": "pass", "failed": "fail"}.items():
-        world.unit("candidate", labels=testing, arguments=[tag]).unit("site", labels=live, arguments=[tag])
+        world.unit("candidate", labels=testing, arguments=[tag])
+        world.unit("site", labels=live, arguments=[tag], idempotent=True)
         world.commit(f"Release {tag}")
         world.git("tag", tag)
         world.reconcile("-e", "testing")

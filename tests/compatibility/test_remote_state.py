@@ -6,14 +6,19 @@ from pathlib import Path
 
 import pytest
 
-from tests.compatibility.proxied_states import SERVER, proxied_states, restore_states
+from tests.compatibility.proxied_states import SERVER, backend, proxied_states, restore_states
 from tests.compatibility.record_remote_state import NETWORK
 from tests.compatibility.snapshot import FIXTURE, restore, since
 from tests.support.servers.state_server import StateServer
 from tests.support.tools import tofu
 from tests.support.worlds.world import World
 
-pytestmark = [pytest.mark.tools, pytest.mark.parametrize("release", since("0.5.0"))]
+pytestmark = pytest.mark.tools
+
+
+@pytest.fixture(params=since("0.5.0"))
+def release(request: pytest.FixtureRequest) -> str:
+    return request.param
 
 
 @pytest.fixture
@@ -50,3 +55,11 @@ def test_a_reader_runs_after_an_output_changes(world: World, states: StateServer
 
     assert world.reconcile().verdicts() == {"network": "executed", "app": "executed"}
     assert json.loads(states.states[f"{SERVER}/app"])["outputs"]["subnet"]["value"] == "subnet-2"
+
+
+@pytest.mark.parametrize("release", since("0.14.0"))
+def test_the_change_that_stops_reading_a_managed_state_shows_its_output(world: World, states: StateServer) -> None:
+    # Without the `terraform_remote_state` block, only the receipt shows that the state is not another team's.
+    world.write("app/main.tf", backend("app")).commit()
+
+    assert '"subnet-1" -> null' in world.nyl("plan", "-e", "dev").stdout

@@ -10,7 +10,12 @@ from tests.support.process.processes import Invocation
 from tests.support.worlds.sops import set_secret
 from tests.support.worlds.world import World
 
-pytestmark = [pytest.mark.tools, pytest.mark.parametrize("release", since("0.5.0"))]
+pytestmark = pytest.mark.tools
+
+
+@pytest.fixture(params=since("0.5.0"))
+def release(request: pytest.FixtureRequest) -> str:
+    return request.param
 
 
 @pytest.fixture
@@ -41,3 +46,15 @@ def test_a_reapply_delivers_the_new_secret_and_ends_the_warning(world: World) ->
 
     assert world.ran() == ["web", "new-token"]
     assert rotated_units(world.plan()) == []
+
+
+@pytest.mark.parametrize("release", since("0.14.0"))
+def test_a_rotation_replaces_a_secret_that_the_receipt_lists_as_merged(world: World) -> None:
+    # For any other secret, nyl compares times. After this edit, they suggest that `mail` received it by hand.
+    world.edit_state("observed/units/mail.yaml", r"(startedAt: '?)\d{4}", r"\g<1>2099")
+    set_secret(world, SECRETS, "smtp", "new-smtp-token")
+    world.commit()
+
+    world.reconcile()
+
+    assert world.ran() == ["mail"]
