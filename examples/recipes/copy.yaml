@@ -1,7 +1,8 @@
 # Copies a promoted image to production's registry. `--prefer-index=false` keeps the digest.
 #
 # Add the labels that the `unitSelector` of `prod` requires, and match `path` and `value` to your PromotionPath.
-# Log in to both registries, and deploy `{fromUnit: {unit: copy, output: image}}`.
+# Set `TARGET` to production's repository, and log in to both registries.
+# Use `{fromUnit: {unit: copy, output: image}}` as the service's image.
 apiVersion: units.gitops.nyl/v1
 kind: Command
 metadata: {name: copy}

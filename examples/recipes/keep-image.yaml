@@ -2,6 +2,9 @@
 #
 # Add the labels that the `unitSelector` of `prod` requires, or this unit never runs. Match `path` and `value` to your
 # PromotionPath. If the deployment's unit runs only in `prod`, add this one to its `dependsOn`.
+# The tag then moves first, so it does not protect the running image if that deployment fails.
+#
+# Log in to the registry first, as with `skopeo login`.
 apiVersion: units.gitops.nyl/v1
 kind: Command
 metadata: {name: keep-image}
