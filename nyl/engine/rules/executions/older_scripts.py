@@ -24,9 +24,9 @@ from nyl.engine.rules.resources.attempts import has_attempt, last_success
 from nyl.state.model.documents import DesiredUnit, InputRecord, ObservedUnit, Receipt
 from nyl.units.driver import Driver
 
-DECLARATION_ADVICE = (
-    "to prevent this wait, give a script `idempotent: true` if it is safe to repeat, `forwardOnly: true` if it is a "
-    "migration, and otherwise `forwardOnly: false`"
+_DECLARATION_ADVICE = (
+    "so that later rollbacks do not wait, give a script `idempotent: true` if it is safe to repeat, "
+    "`forwardOnly: true` if it is a migration, and otherwise `forwardOnly: false`"
 )
 
 
@@ -86,8 +86,8 @@ def waiting_warning(environment: str, rows: Sequence[UnitReport]) -> Diagnostic 
         f"{script_names(scripts)}"
     )
     approval = _approving_all(environment, scripts, waiting)
-    exception = "do not approve a migration or a one-off script, which waits until you deploy the fix"
-    fix = Sentence(exception, "; to approve every script, run ", approval, "; ", DECLARATION_ADVICE)
+    exception = "approve only the scripts that are not migrations or one-off scripts"
+    fix = Sentence(exception, "; to approve every script, run ", approval, "; ", _DECLARATION_ADVICE)
     return Diagnostic(Code.APPROVAL_MISSING, message, fix, Severity.WARNING, environment, waiting[0].unit)
 
 
