@@ -224,9 +224,9 @@ def _pause_warnings(finished: FinishedRun, pause_after_run: Pause | None) -> lis
         return []
     # The run has undone a rollback, so advise how to roll back again. Passing `deployed` offers `nyl rollback` instead
     # of a reconcile. That command has no --local and may refuse to run after a failure, so these cases omit it.
-    if finished.local or not has_succeeded:
-        return [resumed_warning(environment.name, ended_pause)]
-    return [resumed_warning(environment.name, ended_pause, deployed=finished.prepared.source.tip)]
+    deployed = finished.prepared.source.tip if has_succeeded and not finished.local else None
+    recorded = finished.ledger.snapshot.desired.values()
+    return [resumed_warning(environment.name, ended_pause, recorded, deployed=deployed)]
 
 
 # 2. The run's options in their fixes

@@ -297,10 +297,10 @@ class ReconcileRun(Run):
         """Step 1: decide on every unit."""
         self._work = self._check_and_approve(self._resolve_units(snapshot, executor), executor)
         self._warnings = list(self._work.warnings)
-        self._announce_end_of_pause()
+        self._announce_end_of_pause(snapshot)
         return self._work.removals.facts
 
-    def _announce_end_of_pause(self) -> None:
+    def _announce_end_of_pause(self, snapshot: StateSnapshot) -> None:
         """Warn now if the run may undo a rollback. The report repeats the warning, but only after the deployment."""
         pause = self._work.pausing.undone_pause  # None unless the run ends a pause by deploying changes
         if not pause:
@@ -308,7 +308,7 @@ class ReconcileRun(Run):
         confirmation = self._request.confirmation
         person_has_agreed = confirmation and confirmation.covers(pause.run, self._prepared.source.commit)
         if not person_has_agreed:
-            announcement = Announcement(resumed_warning(self._name, pause))
+            announcement = Announcement(resumed_warning(self._name, pause, snapshot.desired.values()))
             self._workspace.listener(Step(self._name, announcement, is_lasting=True))
 
     def _resolve_units(self, snapshot: StateSnapshot, executor: UnitExecutor) -> _Resolved:

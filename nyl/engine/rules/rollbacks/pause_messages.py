@@ -7,15 +7,16 @@ A `Sentence` is a `str` that remembers its parts, so that a report can reword th
 text, which JSON uses. It may have another text `for_people`, and a third for a GitHub job, `in_workflow`.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import CommandLine, Phrase, Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.rules.advice.repeat_commands import rollback_range
+from nyl.engine.rules.executions.rollback_holds import is_rolled_back_unit
 from nyl.project.resources import Environment, EnvironmentSource
-from nyl.state.model.documents import Pause
+from nyl.state.model.documents import DesiredUnit, Pause
 
 # These phrases are public so that the report of a GitHub job can recognize and reword them.
 APPROVE_JOB = Phrase("approve it as that job's summary explains")
@@ -68,12 +69,19 @@ def planned_pause_warning(environment: Environment, pause: Pause) -> Diagnostic:
     return Diagnostic(Code.ENVIRONMENT_PAUSED, message, fix, Severity.WARNING, name)
 
 
-def resumed_warning(environment: str, pause: Pause, *, deployed: str | None = None) -> Diagnostic:
+def resumed_warning(
+    environment: str, pause: Pause, recorded: Iterable[DesiredUnit], *, deployed: str | None = None
+) -> Diagnostic:
     """Warn that a run ends a pause. To offer `nyl rollback` in the fix, pass the commit that the run has `deployed`."""
+    # After a hotfix, or a rollback of only some units, no command restores what ran during the pause.
+    has_other_commit = pause.current_commit != pause.restored_commit
+    # The restored commit may have the bug of a unit that is held now, but resumed by the time that the command runs.
+    has_rolled_back_unit = any(map(is_rolled_back_unit, recorded))
+    how = "" if has_other_commit or has_rolled_back_unit else _how_to_roll_back(environment, pause, deployed)
     return Diagnostic(
         Code.ENVIRONMENT_RESUMED,
         f"{describe_rollback(environment, pause)} This run ends the rollback, and automatic deployments resume.",
-        Sentence("if this commit is still broken, roll back again", _how_to_roll_back(environment, pause, deployed)),
+        Sentence("if this commit is still broken, roll back again", how),
         Severity.WARNING,
         environment,
     )
@@ -81,11 +89,6 @@ def resumed_warning(environment: str, pause: Pause, *, deployed: str | None = No
 
 def _how_to_roll_back(environment: str, pause: Pause, deployed: str | None) -> Phrase:
     """Return the end of the advice to roll back again: " with <command>", or "" in a workflow."""
-    # `current_commit` is the commit that all units ran during the pause. It differs from the restored commit after a
-    # hotfix, or after a rollback of only some units. No command is offered then, as it would not restore that state.
-    all_units_ran_restored_commit = pause.current_commit == pause.restored_commit
-    if not all_units_ran_restored_commit:
-        return Phrase("", in_workflow="")
     restored = pause.restored_commit[:12]
     reconcile = command("reconcile", environment, source=restored, no_destroy=True)
     if not deployed:
