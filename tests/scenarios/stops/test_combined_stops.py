@@ -142,12 +142,44 @@ def test_a_revision_with_a_resumed_units_bug_is_restored_without_that_unit(relea
     run(released, RESUME)
     released.reconcile()
 
-    hold, roll_back = printed(run(released.forget(), f"{ROLL_BACK} --revision {good_api}"), REFUSED)
+    (advised,) = printed(run(released.forget(), f"{ROLL_BACK} --revision {good_api}"), REFUSED)
 
     assert released.ran() == []
-    assert run(released, hold).code == 0
-    run(released, roll_back)
+    assert run(released, advised.replace("<unit>", "api")).code == 0
     assert released.ran() == ["api"]
+
+
+def test_a_revision_from_before_a_units_bug_was_noticed_is_refused(released):
+    run(released, ROLL_BACK_WEB)
+    released.unit("web", script=": fixed").commit()
+    run(released, RESUME)
+    released.reconcile()
+
+    assert REFUSED in run(released.forget(), f"{ROLL_BACK} --revision HEAD~2").codes
+    assert released.ran() == []
+
+
+def test_a_fix_that_was_merged_during_the_hold_can_be_restored(released):
+    run(released, ROLL_BACK_WEB)
+    fix = released.unit("web", script=": fixed").commit()
+    released.reconcile(exits=None)
+    released.unit("api", script=": broken again").commit()
+    run(released, RESUME)
+    released.reconcile()
+
+    assert run(released.forget(), f"{ROLL_BACK} --revision {fix}").code == 0
+    assert released.ran() == ["api"]
+
+
+def test_the_end_of_a_pause_prints_no_command_that_outlives_a_units_hold(released):
+    run(released, ROLL_BACK_WEB)
+    run(released, ROLL_BACK)
+    released.unit("api", script=": fixed").commit()
+
+    ended = run(released, END_ROLLBACK)
+
+    assert "NYL-ENVIRONMENT-RESUMED" in ended.codes
+    assert "--source" not in ended.stdout + ended.stderr
 
 
 def test_a_units_rollback_deploys_a_merged_rotation(login):

@@ -41,6 +41,7 @@ from nyl.engine.rules.promotions.versions import Version
 from nyl.engine.rules.resources.attempts import has_attempt
 from nyl.engine.rules.rollbacks.pauses import Ancestry, is_rolled_back
 from nyl.engine.rules.rollbacks.rollbacks import RollbackTarget
+from nyl.engine.rules.rollbacks.undone_versions import may_have_undone_version
 from nyl.engine.rules.runs import deployment
 from nyl.engine.rules.runs.deployment import Results
 from nyl.state.model.attestations import AttestationResult
@@ -265,9 +266,20 @@ class DeploymentHistory:
         return [unit for unit in run.record.ownership if is_rolled_back_unit(self._desired(unit, run.revision))]
 
     def resumed_units(self, run: RecordedRun) -> list[str]:
-        """Return the `restored_units` that are no longer held, so that the run's commit would break them again."""
-        active = {unit for unit, each in self._snapshot.desired.items() if each.hold is None}
-        return [unit for unit in self.restored_units(run) if unit in active]
+        """Return the units that are no longer held, and that the run's commit may return to a rolled-back version."""
+        later_runs = list(self._runs_after(run))
+        recent_commits = {each.commit for each in (run.revision, *later_runs)}
+
+        def would_break(unit: str) -> bool:
+            present = self._snapshot.desired.get(unit)
+            past = self._desired(unit, run.revision)
+            if past is None or present is None or present.hold is not None:
+                return False
+            earlier = (self._desired(unit, each) for each in self._runs_before(run))
+            later = (self._desired(unit, each) for each in later_runs)
+            return may_have_undone_version(past, present, earlier=earlier, later=later, recent_commits=recent_commits)
+
+        return list(filter(would_break, run.record.ownership))
 
     def executed_without_failure(self, run: RecordedRun) -> bool:
         """Return whether a run executed units, and none failed."""
@@ -399,6 +411,10 @@ class DeploymentHistory:
 
     def _runs_after(self, run: RecordedRun) -> Iterator[Revision]:
         return filter(_is_run, self._commits_after(run))
+
+    def _runs_before(self, run: RecordedRun) -> Iterator[Revision]:
+        runs = filter(_is_run, self._of_environment(self._states.desired))
+        return (each for each in runs if each.position > run.revision.position)
 
     def _has_recovered(self, unit: str, run: RecordedRun) -> bool:
         """Return whether a unit that failed in `run` got its receipt before the next run, as by `recover --accept`."""

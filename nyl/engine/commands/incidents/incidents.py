@@ -139,7 +139,8 @@ def _broken_unit(ledger: Ledger, good_keys: dict[str, str], failing: Set[str], f
 
 
 def _resumed_warning(environment: str, resumed: list[str], broken: str | None) -> Diagnostic:
-    message = f"The last good commit of {environment} has the version of {enumerated(resumed)} that was rolled back."
+    names = enumerated(resumed)
+    message = f"The last good commit of {environment} may have the version of {names} that was rolled back."
     fix = Sentence("to undo this deployment, ", unit_rollback_advice(environment, broken))
     return Diagnostic(Code.ROLLBACK_REFUSED, message, fix, Severity.WARNING, environment)
 

@@ -48,7 +48,6 @@ from nyl.engine.rules.rollbacks.history import (
     broken_unit,
     commit_before,
     previous_run,
-    resumed_at_commit,
     rollback_promotions,
     undoes_several_versions,
     used_promotions,
@@ -169,7 +168,7 @@ def choose(situation: Situation, revision: str | None, undone: str | None = None
     # Find the steps. `with_expiring_promotions` makes each `nyl promote` fail if another promotion comes first.
     run = _run_to_restore(situation, commit, is_repeat=is_repeat)
     if run is not None:
-        _check_no_resumed_units(situation, run)
+        _check_no_resumed_units(situation, run, is_previous=False)
     steps = with_expiring_promotions(_restoring_commands(situation, commit, run), situation.sequence)
     *promotions, reconcile = steps
 
@@ -355,9 +354,7 @@ def _previous_commit_in_history(situation: Situation) -> str:
     run = previous_run(situation.history, situation.ancestry)
     if run is None:
         raise refusal(name, "no earlier release was found", pick_commit_advice(name))
-    if resumed := resumed_at_commit(situation.history, run):
-        why = f"its previous commit has the version of {enumerated(resumed)} that was rolled back"
-        raise refusal(name, why, unit_rollback_advice(name, broken_unit(situation.history, run)))
+    _check_no_resumed_units(situation, run, is_previous=True)
     if was_reverted(situation.history, run):
         why = "its last release was a revert, so a rollback would deploy the reverted change again"
         raise refusal(name, why, pick_commit_advice(name))
@@ -403,15 +400,17 @@ def _run_to_restore(situation: Situation, commit: str, *, is_repeat: bool) -> Pa
     return next((run for run in runs if used_promotions(run, required_promotions)), None)
 
 
-def _check_no_resumed_units(situation: Situation, run: PastRun) -> None:
-    """Refuse a commit that only looks good in the history, because a unit was rolled back while it was deployed."""
-    if resumed := run.resumed_units():
-        name = situation.environment.name
-        why = f"{run.commit[:12]} may have the version of {enumerated(resumed)} that was rolled back"
-        hold = command("hold", name, unit=tuple(resumed), reason=ROLLBACK_REASON)
-        steps = run_steps([hold, _next_rollback(situation, run.commit)])
-        fix = Sentence("to roll back only the other units, ", steps, "; keep the hold until a newer commit is deployed")
-        raise refusal(name, why, fix)
+def _check_no_resumed_units(situation: Situation, run: PastRun, *, is_previous: bool) -> None:
+    """Refuse a commit that would deploy a unit's rolled-back version again, now that its hold has ended."""
+    resumed = run.resumed_units()
+    if not resumed:
+        return
+    name = situation.environment.name
+    why = f"{run.commit[:12]} may have the version of {enumerated(resumed)} that was rolled back"
+    if is_previous:
+        raise refusal(name, why, unit_rollback_advice(name, broken_unit(situation.history, run)))
+    rollback = command("rollback", name, unit="<unit>", revision=run.commit)
+    raise refusal(name, why, Sentence("run ", rollback, " for each other unit that you want to restore"))
 
 
 def _restoring_commands(situation: Situation, commit: str, run: PastRun | None) -> tuple[CommandLine, ...]:

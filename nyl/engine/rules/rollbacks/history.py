@@ -43,7 +43,7 @@ class PastRun(Protocol):
         """Return the units that were rolled back with --unit at the time of the run."""
 
     def resumed_units(self) -> Sequence[str]:
-        """Return the `restored_units` that are no longer held, so that the run's commit would break them again."""
+        """Return the units that are no longer held, and that the run's commit may return to a rolled-back version."""
 
     def executed_without_failure(self) -> bool:
         """Return whether the run executed units, and none failed."""
@@ -69,17 +69,6 @@ def previous_run(history: History, ancestry: Ancestry) -> PastRun | None:
     """Return the run that deployed the previous version, or None if no earlier run can be restored."""
     latest = next(history.runs(), None)
     return next(_restorable_runs(history, ancestry, latest), None)
-
-
-def resumed_at_commit(history: History, run: PastRun) -> Sequence[str]:
-    """Return the units that were rolled back at the commit of `run`, and that it would now break again."""
-    # A unit may have been rolled back only later, while a rollback of the environment had returned to that commit.
-    for later in history.runs():
-        if later.commit == run.commit and (resumed := later.resumed_units()):
-            return resumed
-        if later is run:
-            break
-    return ()
 
 
 def broken_unit(history: History, run: PastRun) -> str | None:

@@ -416,11 +416,8 @@ def test_another_deployment_or_promotion_supersedes_the_plan(rollback, since):
     assert caught.value.diagnostic.code is Code.SOURCE_SUPERSEDED
 
 
-def test_a_revision_at_which_a_unit_was_rolled_back_needs_a_hold_of_that_unit():
-    hold, rollback = commands_of(refused("v1 v2:resumed v3", "v2").fix)
-
-    assert (hold.name, list(hold.values("unit"))) == ("hold", ["db"])
-    assert list(rollback.values("revision")) == ["v2..v3"]
+def test_a_revision_with_a_resumed_units_bug_is_restored_unit_by_unit():
+    assert offered(refused("v1 v2:resumed v3", "v2")) == "rollback v2 <unit>"
     assert chosen("v1 v2:resumed v3", "v1") == "v1:source"
 
 

@@ -1,0 +1,54 @@
+"""Recognize a past run whose commit has a version that `nyl rollback --unit` has undone.
+
+Suppose that these runs succeeded, and that `mailer` was rolled back at v3 and resumed at v6:
+
+    commit    mailer in the source    mailer deployed
+    v1        good                    good
+    v2        broken                  broken
+    v3        broken                  broken, then good (held)
+    v4        broken                  good (held)
+    v5        fixed                   good (held)
+    v6        fixed                   fixed
+
+A rollback of the environment to v2, v3 or v4 would deploy the bug again. One to v1 or v5 would not.
+"""
+
+from collections.abc import Iterable, Iterator, Set
+from itertools import chain, pairwise
+
+from nyl.engine.rules.executions.rollback_holds import is_rolled_back_unit, restored_commit
+from nyl.state.model.documents import DesiredUnit
+
+_Documents = Iterable[DesiredUnit | None]
+
+
+def may_have_undone_version(
+    past: DesiredUnit, present: DesiredUnit, *, earlier: _Documents, later: _Documents, recent_commits: Set[str]
+) -> bool:
+    """Return whether a run's commit may have a version of a unit that was rolled back.
+
+    `past` is the unit's document after that run. `earlier` and `later` have those of the other runs, newest first, and
+    are read only if necessary. `recent_commits` are the commits of nyl's state from that run on.
+    """
+    pending = past.hold.pending if past.hold else None
+    if pending is None:
+        differs = past.execution_key != present.execution_key
+        return differs and any(_undoes(each, past, recent_commits) for each in later)
+    # A new key proves no fix, because an output that the unit reads changes it too. Deploying that key does.
+    if is_rolled_back_unit(past) and pending.execution_key != present.execution_key:
+        return True
+    return any(key == pending.execution_key for key in _undone_keys(chain([past], earlier)))
+
+
+def _undoes(later: DesiredUnit | None, past: DesiredUnit, recent_commits: Set[str]) -> bool:
+    """Return whether `later` was rolled back to a version from before `past`."""
+    if later is None or not is_rolled_back_unit(later):
+        return False
+    return restored_commit(later) not in recent_commits and later.execution_key != past.execution_key
+
+
+def _undone_keys(documents: _Documents) -> Iterator[str]:
+    """Yield the execution key that a unit had before each of its rollbacks."""
+    for newer, older in pairwise(documents):
+        if older is not None and is_rolled_back_unit(newer) and not is_rolled_back_unit(older):
+            yield older.execution_key
