@@ -159,6 +159,17 @@ def test_a_revision_from_before_a_units_bug_was_noticed_is_refused(released):
     assert released.ran() == []
 
 
+def test_a_rollback_does_not_bring_back_the_bug_of_a_removed_unit(released):
+    run(released, ROLL_BACK_WEB)
+    released.git("rm", "units/web.yaml")
+    released.commit()
+    run(released, RESUME)
+    released.reconcile()
+
+    assert "version of web that was rolled back" in run(released.forget(), ROLL_BACK).stderr
+    assert released.ran() == []
+
+
 def test_a_fix_that_was_merged_during_the_hold_can_be_restored(released):
     run(released, ROLL_BACK_WEB)
     fix = released.unit("web", script=": fixed").commit()

@@ -273,11 +273,12 @@ class DeploymentHistory:
         def would_break(unit: str) -> bool:
             present = self._snapshot.desired.get(unit)
             past = self._desired(unit, run.revision)
-            if past is None or present is None or present.hold is not None:
+            if past is None or (present is not None and present.hold is not None):
                 return False
+            key = present.execution_key if present else None
             earlier = (self._desired(unit, each) for each in self._runs_before(run))
             later = (self._desired(unit, each) for each in later_runs)
-            return may_have_undone_version(past, present, earlier=earlier, later=later, recent_commits=recent_commits)
+            return may_have_undone_version(past, key, earlier=earlier, later=later, recent_commits=recent_commits)
 
         return list(filter(would_break, run.record.ownership))
 

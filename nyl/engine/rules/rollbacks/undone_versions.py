@@ -13,7 +13,7 @@ Suppose that these runs succeeded, and that `mailer` was rolled back at v3 and r
 A rollback of the environment to v2, v3 or v4 would deploy the bug again. One to v1 or v5 would not.
 """
 
-from collections.abc import Iterable, Iterator, Set
+from collections.abc import Iterable, Set
 from itertools import chain, pairwise
 
 from nyl.engine.rules.executions.rollback_holds import is_rolled_back_unit, restored_commit
@@ -23,21 +23,23 @@ _Documents = Iterable[DesiredUnit | None]
 
 
 def may_have_undone_version(
-    past: DesiredUnit, present: DesiredUnit, *, earlier: _Documents, later: _Documents, recent_commits: Set[str]
+    past: DesiredUnit, present_key: str | None, *, earlier: _Documents, later: _Documents, recent_commits: Set[str]
 ) -> bool:
     """Return whether a run's commit may have a version of a unit that was rolled back.
 
     `past` is the unit's document after that run. `earlier` and `later` have those of the other runs, newest first, and
-    are read only if necessary. `recent_commits` are the commits of nyl's state from that run on.
+    are read only if necessary. `recent_commits` are the commits of nyl's state from that run on. `present_key` is None
+    if the unit has been removed.
     """
     pending = past.hold.pending if past.hold else None
-    if pending is None:
-        differs = past.execution_key != present.execution_key
-        return differs and any(_undoes(each, past, recent_commits) for each in later)
-    # A new key proves no fix, because an output that the unit reads changes it too. Deploying that key does.
-    if is_rolled_back_unit(past) and pending.execution_key != present.execution_key:
-        return True
-    return any(key == pending.execution_key for key in _undone_keys(chain([past], earlier)))
+    if pending is not None:
+        # A new key proves no fix, because an output that the unit reads changes it too. Deploying that key does.
+        may_lack_fix = is_rolled_back_unit(past) and pending.execution_key != present_key
+        return may_lack_fix or _was_undone(pending.execution_key, chain(later, [past], earlier))
+    if past.execution_key == present_key:
+        return False
+    since = [*later, past]
+    return _was_undone(past.execution_key, since) or any(_undoes(each, past, recent_commits) for each in since)
 
 
 def _undoes(later: DesiredUnit | None, past: DesiredUnit, recent_commits: Set[str]) -> bool:
@@ -47,8 +49,7 @@ def _undoes(later: DesiredUnit | None, past: DesiredUnit, recent_commits: Set[st
     return restored_commit(later) not in recent_commits and later.execution_key != past.execution_key
 
 
-def _undone_keys(documents: _Documents) -> Iterator[str]:
-    """Yield the execution key that a unit had before each of its rollbacks."""
-    for newer, older in pairwise(documents):
-        if older is not None and is_rolled_back_unit(newer) and not is_rolled_back_unit(older):
-            yield older.execution_key
+def _was_undone(key: str | None, documents: _Documents) -> bool:
+    """Return whether a unit had this execution key just before one of its rollbacks."""
+    replaced = (older for newer, older in pairwise(documents) if is_rolled_back_unit(newer))
+    return any(each.execution_key == key for each in replaced if each and not is_rolled_back_unit(each))

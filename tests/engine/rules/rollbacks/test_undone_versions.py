@@ -22,7 +22,7 @@ def refused_runs(history):
         for number, past in enumerate(documents[:-1])
         if may_have_undone_version(
             past,
-            documents[-1],
+            documents[-1].execution_key,
             earlier=reversed(documents[:number]),
             later=reversed(documents[number + 1 :]),
             recent_commits=set(map(str, range(number, len(documents)))),
@@ -42,6 +42,8 @@ def refused_runs(history):
         "a fix during the hold": ("good bug good/bug@0 good/fix@0 fix", [1, 2]),
         "a revert during the hold": ("good bug good/bug@0 good/@0 new", [1, 2]),
         "a change during the hold that was never deployed": ("good bug good/bug@0 good/other@0 fix", [1, 2, 3]),
+        "an earlier rollback of the environment": ("good bug good bug good/bug@2 fix", [1, 3, 4]),
+        "a bug that waited for an ordinary hold": ("good good/bug bug good/bug@1 fix", [1, 2, 3]),
         "a second hold": ("good bug good/bug@0 fix fix/bug fix", [1, 2, 4]),
         "a resume without a fix": ("good bug good/bug@0 bug", [2]),
         "a version after the fix": ("good bug good/bug@0 fix new", [1, 2]),
