@@ -269,16 +269,21 @@ class DeploymentHistory:
         """Return the units that are no longer held, and that the run's commit may return to a rolled-back version."""
         later_runs = list(self._runs_after(run))
         recent_commits = {each.commit for each in (run.revision, *later_runs)}
+        waiting = deployment.waiting_units({**self._series_results(run), **self._unselected_results(run)})
 
         def would_break(unit: str) -> bool:
             present = self._snapshot.desired.get(unit)
             past = self._desired(unit, run.revision)
             if past is None or (present is not None and present.hold is not None):
                 return False
-            key = present.execution_key if present else None
-            earlier = (self._desired(unit, each) for each in self._runs_before(run))
-            later = (self._desired(unit, each) for each in later_runs)
-            return may_have_undone_version(past, key, earlier=earlier, later=later, recent_commits=recent_commits)
+            return may_have_undone_version(
+                past,
+                present.execution_key if present else None,
+                was_waiting=unit in waiting,
+                earlier=(self._desired(unit, each) for each in self._runs_before(run)),
+                later=(self._desired(unit, each) for each in later_runs),
+                recent_commits=recent_commits,
+            )
 
         return list(filter(would_break, run.record.ownership))
 

@@ -23,23 +23,33 @@ _Documents = Iterable[DesiredUnit | None]
 
 
 def may_have_undone_version(
-    past: DesiredUnit, present_key: str | None, *, earlier: _Documents, later: _Documents, recent_commits: Set[str]
+    past: DesiredUnit,
+    present_key: str | None,
+    *,
+    was_waiting: bool,
+    earlier: _Documents,
+    later: _Documents,
+    recent_commits: Set[str],
 ) -> bool:
     """Return whether a run's commit may have a version of a unit that was rolled back.
 
-    `past` is the unit's document after that run. `earlier` and `later` have those of the other runs, newest first, and
-    are read only if necessary. `recent_commits` are the commits of nyl's state from that run on. `present_key` is None
-    if the unit has been removed.
+    * `past` is the unit's document after that run, and `present_key` is None if the unit has since been removed.
+    * `was_waiting` means that the run did not deploy the unit's change, for example because of --unit.
+    * `earlier` and `later` have the documents of the other runs, newest first, and are read only if necessary.
+    * `recent_commits` are the commits of nyl's state from that run on.
     """
+    if past.hold is None and was_waiting:  # Only a hold records the key of a change that waits.
+        return any(map(is_rolled_back_unit, later))
     pending = past.hold.pending if past.hold else None
-    if pending is not None:
-        # A new key proves no fix, because an output that the unit reads changes it too. Deploying that key does.
-        may_lack_fix = is_rolled_back_unit(past) and pending.execution_key != present_key
-        return may_lack_fix or _was_undone(pending.execution_key, chain(later, [past], earlier))
-    if past.execution_key == present_key:
+    if pending is None and past.execution_key == present_key:
         return False
     since = [*later, past]
-    return _was_undone(past.execution_key, since) or any(_undoes(each, past, recent_commits) for each in since)
+    if pending is None:
+        return _was_undone(past.execution_key, since) or any(_undoes(each, past, recent_commits) for each in since)
+    # A new key proves no fix, because an output that the unit reads changes it too. Deploying that key does.
+    deployed_keys = {present_key, *(each.execution_key for each in since if each)}
+    may_lack_fix = is_rolled_back_unit(past) and pending.execution_key not in deployed_keys
+    return may_lack_fix or _was_undone(pending.execution_key, chain(since, earlier))
 
 
 def _undoes(later: DesiredUnit | None, past: DesiredUnit, recent_commits: Set[str]) -> bool:

@@ -16,13 +16,16 @@ def document(word):
 
 
 def refused_runs(history):
-    documents = [document(word) for word in history.split()]
+    """A `?` marks a run that left out the unit's change."""
+    words = history.split()
+    documents = [document(word.removesuffix("?")) for word in words]
     return [
         number
         for number, past in enumerate(documents[:-1])
         if may_have_undone_version(
             past,
             documents[-1].execution_key,
+            was_waiting=words[number].endswith("?"),
             earlier=reversed(documents[:number]),
             later=reversed(documents[number + 1 :]),
             recent_commits=set(map(str, range(number, len(documents)))),
@@ -44,6 +47,9 @@ def refused_runs(history):
         "a change during the hold that was never deployed": ("good bug good/bug@0 good/other@0 fix", [1, 2, 3]),
         "an earlier rollback of the environment": ("good bug good bug good/bug@2 fix", [1, 3, 4]),
         "a bug that waited for an ordinary hold": ("good good/bug bug good/bug@1 fix", [1, 2, 3]),
+        "a bug that --unit left out": ("good good? bug good/bug@1 good", [1, 2, 3]),
+        "a good change that --unit left out": ("good good? new", []),
+        "a fix during the hold, and a later version": ("good bug good/bug@0 good/fix@0 fix new", [1, 2]),
         "a second hold": ("good bug good/bug@0 fix fix/bug fix", [1, 2, 4]),
         "a resume without a fix": ("good bug good/bug@0 bug", [2]),
         "a version after the fix": ("good bug good/bug@0 fix new", [1, 2]),
