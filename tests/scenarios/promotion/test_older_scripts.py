@@ -70,6 +70,14 @@ def test_a_rollback_restores_the_consumers_and_the_fix_repeats_nothing(tmp_path,
     assert (world.received(), world.live()) == ("AB", "v3")
 
 
+def test_the_warning_names_the_scripts_not_to_approve_before_its_command(tmp_path):
+    report = released(tmp_path).roll_back(exits=2)
+
+    [fix] = (each["fix"] for each in report.diagnostics if each["code"] == "NYL-APPROVAL-MISSING")
+
+    assert fix.index("not migrations or one-off scripts") < fix.index("--approve") < fix.index("later rollbacks")
+
+
 @long
 @pytest.mark.parametrize("source", SOURCES)
 def test_the_status_prints_one_command_that_finishes_the_rollback(tmp_path, source):

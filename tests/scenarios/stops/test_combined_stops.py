@@ -159,6 +159,23 @@ def test_a_revision_from_before_a_units_bug_was_noticed_is_refused(released):
     assert released.ran() == []
 
 
+def test_a_revision_whose_run_left_out_a_units_bug_is_refused(world):
+    world.environment().unit("web").unit("api").initialise().reconcile()
+    partly_deployed = world.unit("web", script=": broken").unit("api", script=": changed").commit()
+    world.reconcile("--unit", "api")
+    world.unit("api", script=": changed again").commit()
+    world.reconcile()
+    run(world, ROLL_BACK_WEB)
+    world.unit("web", script=": fixed").commit()
+    run(world, RESUME)
+    world.reconcile()
+
+    refused = run(world.forget(), f"{ROLL_BACK} --revision {partly_deployed}")
+
+    assert "version of web that was rolled back" in refused.stderr
+    assert world.ran() == []
+
+
 def test_a_rollback_does_not_bring_back_the_bug_of_a_removed_unit(released):
     run(released, ROLL_BACK_WEB)
     released.git("rm", "units/web.yaml")

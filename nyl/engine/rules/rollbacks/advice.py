@@ -29,6 +29,12 @@ def unit_rollback_advice(environment: str, broken: str | None = None) -> str:
     return Sentence("run ", rollback, "" if broken else " for each broken unit")
 
 
+def other_units_advice(environment: str, commit: str) -> str:
+    """Advise restoring `commit` unit by unit, because it contains the bug of a unit that the refusal names."""
+    rollback = command("rollback", environment, unit="<unit>", revision=commit)
+    return Sentence("run ", rollback, " for each other unit that you want to restore")
+
+
 def cancellation_advice(cancellations: Sequence[CommandLine]) -> str:
     """Advise cancelling the pending promotion with the given commands."""
     return Sentence("to cancel the pending promotion and keep the live version, ", run_steps(cancellations))

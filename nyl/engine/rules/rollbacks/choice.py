@@ -36,6 +36,7 @@ from nyl.engine.rules.advice.repeat_commands import rollback_range, with_expirin
 from nyl.engine.rules.recovery.steps import import_step
 from nyl.engine.rules.rollbacks.advice import (
     cancellation_advice,
+    other_units_advice,
     pick_commit_advice,
     refusal,
     rollback_command,
@@ -167,8 +168,8 @@ def choose(situation: Situation, revision: str | None, undone: str | None = None
 
     # Find the steps. `with_expiring_promotions` makes each `nyl promote` fail if another promotion comes first.
     run = _run_to_restore(situation, commit, is_repeat=is_repeat)
-    if run is not None:
-        _check_no_resumed_units(situation, run, is_previous=False)
+    if run is not None and (resumed := run.resumed_units()):
+        raise _undone_version_error(name, commit, resumed, other_units_advice(name, commit))
     steps = with_expiring_promotions(_restoring_commands(situation, commit, run), situation.sequence)
     *promotions, reconcile = steps
 
@@ -354,7 +355,10 @@ def _previous_commit_in_history(situation: Situation) -> str:
     run = previous_run(situation.history, situation.ancestry)
     if run is None:
         raise refusal(name, "no earlier release was found", pick_commit_advice(name))
-    _check_no_resumed_units(situation, run, is_previous=True)
+    # This comes before the refusals that advise --revision, which `choose` would then refuse for the same units.
+    if resumed := run.resumed_units():
+        fix = unit_rollback_advice(name, broken_unit(situation.history, run))
+        raise _undone_version_error(name, run.commit, resumed, fix)
     if was_reverted(situation.history, run):
         why = "its last release was a revert, so a rollback would deploy the reverted change again"
         raise refusal(name, why, pick_commit_advice(name))
@@ -398,19 +402,6 @@ def _run_to_restore(situation: Situation, commit: str, *, is_repeat: bool) -> Pa
     # Skip the runs of rollbacks, which do not show which units the original deployment had left out.
     runs = (run for run in situation.history.runs() if run.commit == commit and run.pause is None)
     return next((run for run in runs if used_promotions(run, required_promotions)), None)
-
-
-def _check_no_resumed_units(situation: Situation, run: PastRun, *, is_previous: bool) -> None:
-    """Refuse a commit that would deploy a unit's rolled-back version again, now that its hold has ended."""
-    resumed = run.resumed_units()
-    if not resumed:
-        return
-    name = situation.environment.name
-    why = f"{run.commit[:12]} may have the version of {enumerated(resumed)} that was rolled back"
-    if is_previous:
-        raise refusal(name, why, unit_rollback_advice(name, broken_unit(situation.history, run)))
-    rollback = command("rollback", name, unit="<unit>", revision=run.commit)
-    raise refusal(name, why, Sentence("run ", rollback, " for each other unit that you want to restore"))
 
 
 def _restoring_commands(situation: Situation, commit: str, run: PastRun | None) -> tuple[CommandLine, ...]:
@@ -500,6 +491,12 @@ def _promotion_choice(line: CommandLine) -> PromotionChoice:
 
 def _option(line: CommandLine, option: str) -> str | None:
     return next(iter(line.values(option)), None)
+
+
+def _undone_version_error(environment: str, commit: str, resumed: Sequence[str], fix: str) -> NylError:
+    """Build the refusal of a commit that would deploy the rolled-back version of units whose holds have ended."""
+    why = f"{commit[:12]} may have the version of {enumerated(resumed)} that was rolled back"
+    return refusal(environment, why, fix)
 
 
 def _needs_revision_error(situation: Situation, why: str, commit: str) -> NylError:
