@@ -16,7 +16,7 @@ COMMITS = {
     "0.11.0": "bcd2184883224fd3bf40a36eae4b269e96977b94",
     "0.12.0": "2854bf99197018bb39cfd106a36d39621d7396b4",
     "0.13.0": "2c7517cd30181dedd9ea5e16b779a082668530d5",
-    "0.14.0": "e14fe2648f14ab1f5c0a3bd399a6d1fbda49b07b",
+    "0.14.0": "508547c4b05ca8012ff313610a9f240225077cf7",
 }
 RELEASES = tuple(COMMITS)
 """The versions, oldest first."""
