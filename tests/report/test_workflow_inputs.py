@@ -120,16 +120,17 @@ def test_a_pause_is_ended_in_a_terminal_if_no_workflow_approves() -> None:
     assert "pull the merged commit" in hint(APPROVE_JOB, "nyl-plan", "")
 
 
-def test_a_plan_that_undoes_a_rollback_first_warns_its_reviewer() -> None:
+def test_a_plan_that_undoes_a_rollback_names_the_entry_that_ends_the_pause() -> None:
     rollback = SourceOverride("v1", "v2", Pause("run", "ci", Instant(0), "v2", "v1", "v1", 0))
     environment = SimpleNamespace(name="dev", source=EnvironmentSource())
     prepared = SimpleNamespace(
         name="dev", environment=environment, source=SimpleNamespace(promotion=None, override=None)
     )
-    for after, opening in ((None, "Approving this deployment ends the rollback"), (rollback, "dev was rolled back")):
-        [alert] = PauseChange(SourcePosition("v1", rollback), after, has_work=True).pause_warnings(prepared)
-        assert hint(alert.message, "nyl-approve", "environment").startswith(opening)
-        assert alert.message.startswith("dev was rolled back")
+    change = PauseChange(SourcePosition("v1", rollback), has_work=True, meets_pause=True)
+    [alert] = change.pause_warnings(prepared)
+    form = "the `nyl-approve` workflow with `environment: dev`, `digests: pause:run`"
+    assert hint(alert.fix, "nyl-approve", "environment digests") == f"merge a fix or a revert, then run {form}"
+    assert alert.fix == "merge a fix or a revert, then run `nyl reconcile -e dev --end-rollback`"
 
 
 def test_a_deployment_that_passes_a_freeze_is_said_to_include_the_waiting_changes() -> None:

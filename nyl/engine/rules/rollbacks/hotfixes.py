@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.core.sentences import CommandLine, Phrase, Sentence
+from nyl.core.sentences import CommandLine, Sentence
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.rules.rollbacks.hotfix_edits import EditOutcome
@@ -19,8 +19,6 @@ from nyl.project.resources import Environment
 
 UnitOutcomes = Mapping[str, EditOutcome] | None
 """The outcome for each of a unit's files and fields that a hotfix has edited, or None if nyl cannot compare them."""
-
-_APPROVAL_DROPS = Phrase("", in_workflow="Approving this deployment removes a hotfix. ")
 
 
 class LostHotfix(Struct, frozen=True):
@@ -71,7 +69,7 @@ def unmerged_error(environment: Environment, lost: Sequence[LostHotfix], retry: 
 def unmerged_warning(environment: Environment, lost: Sequence[LostHotfix], reconcile: CommandLine) -> Diagnostic:
     """Build the warning of a plan that would remove hotfixes. `reconcile` is the command that applies the plan."""
     effect = "The deployment stops unless a person allows it."
-    message = Sentence(_APPROVAL_DROPS, f"{describe_hotfixes(environment, lost)} {effect}")
+    message = f"{describe_hotfixes(environment, lost)} {effect}"
     fix = _fix(environment, lost, reconcile)
     return Diagnostic(Code.SOURCE_OVERRIDE_ENDED, message, fix, Severity.WARNING, environment.name)
 

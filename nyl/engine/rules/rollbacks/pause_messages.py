@@ -23,10 +23,6 @@ APPROVE_JOB = Phrase("approve it as that job's summary explains")
 RERUN_JOBS = Phrase("choose `Re-run all jobs`")
 """How to plan again in a workflow. The report of a rollback rewords this, because a rollback must be started again."""
 
-_APPROVAL_RESUMES = Phrase(
-    "", in_workflow="Approving this deployment ends the rollback, so approve it only if it includes a fix or a revert. "
-)
-
 
 class PausedRun(NylError):
     """Stops a reconcile that would deploy `commit` during a `pause`. `retry` is its command with --end-rollback."""
@@ -43,10 +39,9 @@ class PausedRun(NylError):
         self.commit = commit
 
 
-def pause_warning(environment: str, pause: Pause, fix: str, *, undoes_rollback: bool = False) -> Diagnostic:
-    """Warn that an environment is paused. If a plan `undoes_rollback`, a workflow also cautions the plan's reviewer."""
-    caution = _APPROVAL_RESUMES if undoes_rollback else ""
-    message = Sentence(caution, describe_rollback(environment, pause), " Its deployments are paused.")
+def pause_warning(environment: str, pause: Pause, fix: str) -> Diagnostic:
+    """Warn that an environment is paused."""
+    message = f"{describe_rollback(environment, pause)} Its deployments are paused."
     return Diagnostic(Code.ENVIRONMENT_PAUSED, message, fix, Severity.WARNING, environment)
 
 
@@ -117,7 +112,7 @@ def source_step(source: EnvironmentSource) -> str:
     return "merge a fix or a revert"
 
 
-def resume_step(environment: Environment, retry: CommandLine | None = None, *, is_plan: bool = False) -> str:
+def resume_step(environment: Environment, retry: CommandLine | None = None) -> str:
     """Return how to end a pause. For an environment that follows a branch, the step reads:
 
     In a terminal:   merge a fix or a revert, then run `nyl reconcile -e prod --end-rollback`
@@ -129,12 +124,19 @@ def resume_step(environment: Environment, retry: CommandLine | None = None, *, i
     if environment.source.promotion_path:
         return f"{step}, and deploy that promotion"
     approval = Sentence("; if its job stops, ", APPROVE_JOB)
-    if is_plan:
-        approval = Sentence(
-            approval, "; a required reviewer who approves a later job of this run also ends the rollback"
-        )
     reconcile = retry or command("reconcile", environment.name, end_rollback=True)
     return Sentence(step, Phrase(Sentence(", then run ", reconcile), in_workflow=approval))
+
+
+def planned_resume_step(environment: Environment, reconcile: CommandLine) -> str:
+    """Return how to deploy a plan that would end a pause. `reconcile` is the command that names the pause.
+
+    A workflow's report turns that command into the inputs of `nyl-approve`. The team can then start that workflow
+    right after the merge, instead of waiting for a reviewer to approve a job that stops.
+    """
+    if environment.source.promotion_path:
+        return resume_step(environment)
+    return Sentence(source_step(environment.source), ", then run ", reconcile)
 
 
 def describe_rollback(environment: str, pause: Pause) -> str:
