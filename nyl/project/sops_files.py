@@ -20,6 +20,8 @@ from nyl.project.secrets import MERGE_CONFLICT, SOPS_MARKER
 
 _ENCRYPTED = re.compile(r"ENC\[\w+,data:[^,]*,iv:(?P<version>[^,]{6})")
 """A secret's version is the first six characters of its IV."""
+_MAC = re.compile(rb"""(?:\b|_)mac["']?\s*[:=]\s*["']?ENC\[AES256_GCM,data:[\w+/=]+,iv:""")
+"""Matches the encrypted checksum, which SOPS writes into a file of any format."""
 _UNENCRYPTED = "unencrypted"
 _CONTENT = re.compile(r"^(?![ \t]*[#;]).*\w", re.MULTILINE)
 """Matches a line that is neither a comment nor only punctuation."""
@@ -61,6 +63,11 @@ class SopsFile(Struct, frozen=True):
     def _comparable(self, key: str) -> str | None:
         value = self.entries.get(key)
         return _version(value or "") or value
+
+
+def is_sops_file(data: bytes) -> bool:
+    """Return whether SOPS has encrypted a file, whatever its name and format."""
+    return SOPS_MARKER.encode() in data and _MAC.search(data) is not None
 
 
 def parse_sops_file(data: bytes, name: str) -> SopsFile:

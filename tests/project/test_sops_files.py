@@ -3,7 +3,7 @@
 import pytest
 
 from nyl.core.clock import Instant
-from nyl.project.sops_files import FileForm, SopsFile, missing_changes, parse_sops_file
+from nyl.project.sops_files import FileForm, SopsFile, is_sops_file, missing_changes, parse_sops_file
 from tests.support.worlds.sops import encrypt, set_secret, sops
 from tests.support.worlds.world import World
 
@@ -27,6 +27,11 @@ def test_only_a_new_value_is_a_change_even_with_a_new_data_key(tmp_path, name, t
     after = parse_sops_file((world.project / name).read_bytes(), name)
     assert (after.changed_keys(before), len(after.entries)) == ({key}, 2)
     assert after.modified >= before.modified
+    assert is_sops_file((world.project / name).read_bytes())
+
+
+def test_a_script_that_looks_for_encrypted_values_is_not_a_sops_file():
+    assert not is_sops_file(b"grep -q 'mac: ENC[AES256_GCM,' secrets.yaml\n")
 
 
 def test_version_contains_neither_a_ciphertext_nor_an_unencrypted_value():
