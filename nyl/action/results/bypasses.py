@@ -10,10 +10,11 @@ from nyl.action.github_run import open_workspace
 from nyl.action.inputs import ActionInputs
 from nyl.action.pipelines.pipeline_rules import bypass_of, pipeline_reads
 from nyl.action.report_context import markdown_context
-from nyl.action.stages.stage_facts import environment_producers, other_later_pipelines
+from nyl.action.stages.stage_facts import other_later_pipelines
 from nyl.core.diagnostics import NylError
 from nyl.core.system import Surroundings
 from nyl.core.text import enumerated
+from nyl.engine.prepare.environments.validation import environment_producers
 from nyl.engine.rules.promotions.stages import environment_pipelines
 from nyl.github.context import ActionsContext
 from nyl.report.markdown.escape import code

@@ -8,13 +8,12 @@ from collections.abc import Iterator
 from typing import Literal
 
 from nyl.action.setup.deployment_order import DeploymentOrder
-from nyl.action.stages.stage_facts import environment_producers
 from nyl.action.stages.stage_rules import stage_count, unknown_stage_names
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location, NylError, NylErrors
 from nyl.core.system import write_atomically
 from nyl.core.text import enumerated, suggest
-from nyl.engine.prepare.environments.validation import ProjectCheck
+from nyl.engine.prepare.environments.validation import ProjectCheck, environment_producers
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.git.local_refs import known_default_branch
 from nyl.git.project_remote import remote_name

@@ -15,8 +15,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from nyl.engine.prepare.states.timeline import Revision
 from nyl.engine.promotion.states import SettledVersion, SettledVersions, scope_label
-from nyl.engine.promotion.timeline import Revision
 from nyl.engine.rules.promotions.attestations import tested_units
 from nyl.engine.rules.promotions.standing_failures import CommitResult
 from nyl.state.model.attestations import ENVIRONMENT_SCOPE, Attestation, AttestationResult

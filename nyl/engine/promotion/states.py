@@ -25,7 +25,7 @@ from nyl.core.clock import Instant
 from nyl.core.structs import replace
 from nyl.engine.model.results import AttestationReport
 from nyl.engine.prepare.states.states import States
-from nyl.engine.promotion.timeline import Revision, RevisionReader, Timeline
+from nyl.engine.prepare.states.timeline import Revision, RevisionReader, Timeline
 from nyl.engine.rules.executions.drift import DRIFTED
 from nyl.engine.rules.promotions.attestation_status import document_reports, environment_attestation_names
 from nyl.engine.rules.removal.lifecycle import is_tombstone

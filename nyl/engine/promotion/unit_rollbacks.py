@@ -7,8 +7,8 @@ Suppose that staging has settled on v2, and then runs `nyl rollback --unit maile
 from collections.abc import Iterator
 from itertools import takewhile
 
+from nyl.engine.prepare.states.timeline import Revision
 from nyl.engine.promotion.states import SettledVersion, SettledVersions
-from nyl.engine.promotion.timeline import Revision
 from nyl.engine.rules.executions.rollback_holds import is_rolled_back_unit, restored_commit
 from nyl.state.model.commit_message import OPERATION
 from nyl.state.model.documents import DesiredUnit

@@ -3,8 +3,9 @@
 import pytest
 
 from nyl.action.stages.job_rules import EarlyPlan, Jobs, Units, WorkflowFacts, jobs_after, reason_to_plan_later
-from nyl.action.stages.stage_rules import order_stages, unknown_stage_names
+from nyl.action.stages.stage_rules import unknown_stage_names
 from nyl.core.exits import Exit
+from nyl.engine.rules.promotions.stages import order_stages
 
 LABELS = {"dev": {}, "eu": {"stage": "prod"}, "prod-us": {}, "staging": {}}
 APP = Units({"app"})

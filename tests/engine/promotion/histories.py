@@ -10,12 +10,12 @@ from typing import Any
 from nyl.core.clock import Instant
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.structs import replace
+from nyl.engine.prepare.states.timeline import Revision, RevisionReader, Timeline
 from nyl.engine.promotion.decision import decide
 from nyl.engine.promotion.records import promotion_record, with_summaries
 from nyl.engine.promotion.search import PromoteRequest, Search
 from nyl.engine.promotion.stages import Stages
 from nyl.engine.promotion.states import SettledVersions
-from nyl.engine.promotion.timeline import Revision, RevisionReader, Timeline
 from nyl.engine.rules.promotions.versions import goes_back
 from nyl.engine.rules.runs.deployment import settle
 from nyl.project.resources import EvidenceLevel, PromotionPath

@@ -9,7 +9,7 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.promotion.timeline import Timeline
+from nyl.engine.prepare.states.timeline import Timeline
 from nyl.engine.rules.promotions.versions import RolledBack, Version, goes_back, records_of
 from nyl.project.resources import ValueSelector
 from nyl.state.model.commit_message import SOURCE_COMMIT
@@ -234,7 +234,7 @@ def test_a_history_that_failed_to_load_does_not_look_complete(monkeypatch):
         yield from ()
         raise NylError(Code.REMOTE_UNAVAILABLE, "No access.", "")
 
-    monkeypatch.setattr("nyl.engine.promotion.timeline._revisions", unavailable)
+    monkeypatch.setattr("nyl.engine.prepare.states.timeline._revisions", unavailable)
     timeline = Timeline(None, "", FileRole.OBSERVED)
     for _ in range(2):
         with pytest.raises(NylError, match="No access"):

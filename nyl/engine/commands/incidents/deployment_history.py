@@ -34,8 +34,8 @@ from typing import Any
 from msgspec import Struct
 
 from nyl.engine.model.results import Deployment, Result
+from nyl.engine.prepare.states.timeline import Revision
 from nyl.engine.promotion.states import SettledVersions
-from nyl.engine.promotion.timeline import Revision
 from nyl.engine.rules.executions.rollback_holds import is_rolled_back_unit
 from nyl.engine.rules.promotions.versions import Version
 from nyl.engine.rules.resources.attempts import has_attempt

@@ -281,3 +281,11 @@ def _state_branch_errors(project: Project, repository: Repository) -> Iterator[D
             refusal = branches.refusal(target.publication.repository, target.publication.revision)
             if refusal is not None:
                 yield refusal.at(target.location, "publication.revision").diagnostic
+
+
+def environment_producers(workspace: Workspace, *, infers: bool = True) -> Mapping[str, frozenset[str]]:
+    """Return the environments that each environment reads from. `infers` includes Terraform's remote states."""
+    check = ProjectCheck.of_worktree(workspace, infers_resource_dependencies=infers)
+    for environment in workspace.worktree.environments.values():
+        check.add_environment(environment)
+    return check.dependencies()

@@ -1,12 +1,22 @@
-"""Match environments against the lines of `github.stages` and `github.pipelines`."""
+"""Match environments against the lines of `github.stages` and `github.pipelines`, and put them in order.
 
-from collections.abc import Mapping, Sequence
+With `stages = ["dev", "*", "prod-*"]`, `dev` has line 0, `staging` has line 1, and `prod-eu` has line 2. `producers`
+maps each environment to those that it reads from, which are deployed first, whatever their lines.
+"""
+
+from collections.abc import Mapping, Sequence, Set
 from fnmatch import fnmatchcase
 
+from nyl.engine.model.unit_graph import dependency_order, dependents_of
+from nyl.project.github_settings import GitHubSettings
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment
+from nyl.units.terraform.layouts.names import is_production
 
 OTHERS = "*"
+
+type _Position = tuple[int, int]
+"""The index of a line, and the number of stages that precede the environment within that line."""
 
 
 def listed_stage(lines: Sequence[str], name: str, labels: Mapping[str, str]) -> int | None:
@@ -20,6 +30,72 @@ def listed_stage(lines: Sequence[str], name: str, labels: Mapping[str, str]) -> 
 def unlisted_stage(lines: Sequence[str]) -> int:
     """Return the index of the line with `*`, or else the position after the last line."""
     return next((index for index, line in enumerate(lines) if OTHERS in stage_words(line)), len(lines))
+
+
+def order_stages(
+    lines: Sequence[str], labels: Mapping[str, Mapping[str, str]], producers: Mapping[str, Set[str]]
+) -> list[list[str]]:
+    """Divide all environments into stages, so that each is deployed after its producers."""
+    listed = {name: listed_stage(lines, name, labels[name]) for name in producers}
+    position_of = _positions(listed, unlisted_stage(lines), producers)
+    positions = sorted(set(position_of.values()))
+    return [[name for name in position_of if position_of[name] == position] for position in positions]
+
+
+def reconcile_order(project: Project, producers: Mapping[str, Set[str]]) -> tuple[str, ...]:
+    """Return the order in which one `nyl reconcile` deploys the environments that are keys of `producers`."""
+    position_of = _reconcile_positions(project, producers)
+    return tuple(sorted(position_of, key=position_of.__getitem__))
+
+
+def earlier_stages(project: Project, name: str, producers: Mapping[str, Set[str]]) -> list[str]:
+    """Return the keys of `producers` that are in the environment's pipeline, and on an earlier line."""
+    line_of = {each: line for each, (line, _depth) in _reconcile_positions(project, producers).items()}
+    pipelines = environment_pipelines(project)
+    return [each for each in line_of if line_of[each] < line_of[name] and pipelines.get(each) == pipelines.get(name)]
+
+
+def _reconcile_positions(project: Project, producers: Mapping[str, Set[str]]) -> dict[str, _Position]:
+    """Like `_positions`. Without `github.stages`, any name that means production, such as `prd`, has the last line."""
+    lines = project.config.github.stages
+    has_default_lines = lines == GitHubSettings().stages
+
+    def listed_line(environment: Environment) -> int | None:
+        line = listed_stage(lines, environment.name, environment.labels)
+        if has_default_lines and line is None and is_production(environment.name, environment.labels.get("stage")):
+            return len(lines) - 1
+        return line
+
+    listed = {name: listed_line(project.environments[name]) for name in producers}
+    selected_producers = {name: {each for each in read if each in producers} for name, read in producers.items()}
+    return _positions(listed, unlisted_stage(lines), selected_producers)
+
+
+def _positions(
+    listed: Mapping[str, int | None], default_line: int, producers: Mapping[str, Set[str]]
+) -> dict[str, _Position]:
+    """Return each environment's position, producers first. `listed` has None for one that no line lists."""
+    producers_first = dependency_order(producers)
+    consumers = dependents_of(producers)
+
+    # First, give each environment the last line that matches it. An unlisted one gets the default line, or an earlier
+    # line of a consumer, so visit consumers first. With `["dev", "*"]`, if `dev` reads from `net`, both get line 0.
+    line_of: dict[str, int] = {}
+    for name in reversed(producers_first):
+        listed_line = listed[name]
+        consumer_lines = [line_of[consumer] for consumer in consumers[name]]
+        line_of[name] = min([default_line, *consumer_lines]) if listed_line is None else listed_line
+
+    # Then move each consumer behind its producers, even into a later line. Each position `(line, depth)` is one stage,
+    # so `net` stays at (0, 0) and `dev` moves to (0, 1).
+    position_of: dict[str, _Position] = {}
+    for name in producers_first:
+        position = (line_of[name], 0)
+        for producer in producers[name]:
+            producer_line, producer_depth = position_of[producer]
+            position = max(position, (producer_line, producer_depth + 1))
+        position_of[name] = position
+    return position_of
 
 
 def matching_pipelines(pipelines: Mapping[str, str], environment: Environment) -> list[str]:

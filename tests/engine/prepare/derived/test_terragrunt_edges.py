@@ -3,12 +3,12 @@
 import pytest
 
 from nyl.action.setup.project_usage import project_usage
-from nyl.action.stages.stage_facts import environment_producers
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.commands.status.get import unit_graph
 from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.prepare.environments.invocation import open_invocation
+from nyl.engine.prepare.environments.validation import environment_producers
 from nyl.engine.prepare.history.unit_versions import UnitVersions
 from tests.engine.projects import workspace
 from tests.support.worlds.declarations import from_unit
