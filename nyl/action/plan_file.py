@@ -19,7 +19,6 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.model.causes import cause_traits
 from nyl.engine.model.results import Action
-from nyl.engine.model.stops import Cause
 from nyl.engine.prepare.environments.plan_files import read_report_file
 
 
@@ -108,8 +107,8 @@ def plan_approvals(inputs: ActionInputs) -> tuple[str, ...]:
 def _may_approve(inputs: ActionInputs, environment: str, name: str, unit: Mapping[str, Any]) -> bool:
     if unit["action"] == Action.TEARDOWN:
         return inputs.approve_plan and allows_teardown(inputs, environment, name)
-    # Approving the plan must not repeat a one-off script, whether for an unlisted file or in a rollback.
-    if unit.get("awaitsEdit") or unit.get("cause") == Cause.OLDER_SCRIPT:
+    # Approving the plan must not repeat a one-off script, or restore a revoked secret.
+    if unit.get("awaitsEdit") or cause_traits(unit.get("cause")).keeps_newer_version:
         return False
     return is_manual(unit) or (inputs.approve_plan and unit["action"] == Action.AWAIT_APPROVAL)
 

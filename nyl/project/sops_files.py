@@ -6,9 +6,10 @@ identifies a version of a secret, and reveals nothing about it.
 """
 
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from enum import Enum, auto
+from typing import Any
 
 from msgspec import Struct
 
@@ -17,11 +18,16 @@ from nyl.core.diagnostics import NylError
 from nyl.git.lfs import is_lfs_pointer
 from nyl.project.secret_formats import secret_values
 from nyl.project.secrets import MERGE_CONFLICT, SOPS_MARKER
+lazy from nyl.core.yaml.io import load_documents
+
+WHOLE_FILE = ""
+"""The key of all values in a file whose keys cannot be read."""
 
 _ENCRYPTED = re.compile(r"ENC\[\w+,data:[^,]*,iv:(?P<version>[^,]{6})")
 """A secret's version is the first six characters of its IV."""
 _MAC = re.compile(rb"""(?:\b|_)mac["']?\s*[:=]\s*["']?ENC\[AES256_GCM,data:[\w+/=]+,iv:""")
 """Matches the encrypted checksum, which SOPS writes into a file of any format."""
+_LAST_MODIFIED = re.compile(r"""lastmodified["']?\s*[:=]\s*["']?(?P<time>[\d-]+T[\d:]+Z)""")
 _UNENCRYPTED = "unencrypted"
 _CONTENT = re.compile(r"^(?![ \t]*[#;]).*\w", re.MULTILINE)
 """Matches a line that is neither a comment nor only punctuation."""
@@ -65,6 +71,25 @@ class SopsFile(Struct, frozen=True):
         return _version(value or "") or value
 
 
+class EncryptedValues(Struct, frozen=True):
+    """The versions of a file's secrets. Unlike `SopsFile`, this has those that only another tool reads, as in a list.
+
+    The items of a list share a key, such as `users.password`, because adding one changes the others' positions.
+    """
+
+    versions: Mapping[str, frozenset[str]] = {}
+    modified: Instant | None = None
+
+    def replaced_keys(self, other: EncryptedValues) -> set[str]:
+        """Return the keys for which each file has a version that the other lacks. An added secret replaces none."""
+        pairs = ((key, self.versions[key], other.versions[key]) for key in self.versions.keys() & other.versions.keys())
+        return {key for key, ours, theirs in pairs if ours - theirs and theirs - ours}
+
+    def without_keys(self) -> EncryptedValues:
+        """Return all versions under the key `WHOLE_FILE`."""
+        return EncryptedValues({WHOLE_FILE: frozenset[str]().union(*self.versions.values())}, self.modified)
+
+
 def is_sops_file(data: bytes) -> bool:
     """Return whether SOPS has encrypted a file, whatever its name and format."""
     return SOPS_MARKER.encode() in data and _MAC.search(data) is not None
@@ -101,6 +126,46 @@ def parse_sops_file(data: bytes, name: str) -> SopsFile:
     else:
         form = FileForm.ENCRYPTED
     return SopsFile(entries, modified, form)
+
+
+def encrypted_values(data: bytes, name: str) -> EncryptedValues:
+    """Read the versions of a file's secrets. The result is empty unless it is a SOPS file."""
+    if not is_sops_file(data):
+        return EncryptedValues()
+    versions: dict[str, frozenset[str]] = {}
+    for key, value in _stored_values(data, name):
+        # A comment in a list is stored as an item.
+        if (version := _version(value)) and not value.endswith("type:comment]"):
+            versions[key] = versions.get(key, frozenset()) | {version}
+    modified = None
+    if found := _LAST_MODIFIED.search(data.decode(errors="replace")):
+        with suppress(ValueError):
+            modified = Instant.parse(found["time"])
+    return EncryptedValues(versions, modified)
+
+
+def _stored_values(data: bytes, name: str) -> Iterable[tuple[str, str]]:
+    """Return the keys and values of a SOPS file, without its metadata."""
+    if name.endswith((".env", ".ini")):
+        return parse_sops_file(data, name).entries.items()
+    with suppress(NylError):
+        documents = [document.value for document in load_documents(data, name, keep_spelling=True)]
+        if all(isinstance(document, dict) for document in documents):
+            return [(key, value) for key, value in _leaves(documents, ()) if not key.startswith("sops.")]
+    # The checksum is left out, because it changes with every edit.
+    without_mac = _MAC.sub(b"", data).decode(errors="replace")
+    return [(WHOLE_FILE, found[0]) for found in _ENCRYPTED.finditer(without_mac)]
+
+
+def _leaves(value: Any, path: tuple[str, ...]) -> Iterator[tuple[str, str]]:
+    if isinstance(value, dict):
+        for key, item in value.items():
+            yield from _leaves(item, (*path, key))
+    elif isinstance(value, list):
+        for item in value:
+            yield from _leaves(item, path)
+    elif isinstance(value, str):
+        yield ".".join(path), value
 
 
 def missing_changes(base: SopsFile, ours: SopsFile, theirs: SopsFile) -> set[str]:

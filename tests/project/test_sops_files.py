@@ -3,7 +3,7 @@
 import pytest
 
 from nyl.core.clock import Instant
-from nyl.project.sops_files import FileForm, SopsFile, is_sops_file, missing_changes, parse_sops_file
+from nyl.project.sops_files import FileForm, SopsFile, encrypted_values, is_sops_file, missing_changes, parse_sops_file
 from tests.support.worlds.sops import encrypt, set_secret, sops
 from tests.support.worlds.world import World
 
@@ -28,6 +28,34 @@ def test_only_a_new_value_is_a_change_even_with_a_new_data_key(tmp_path, name, t
     assert (after.changed_keys(before), len(after.entries)) == ({key}, 2)
     assert after.modified >= before.modified
     assert is_sops_file((world.project / name).read_bytes())
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize(
+    ("name", "text", "options", "keys"),
+    [
+        ("s.yaml", "users:\n  # note\n  - {password: a}\n  - {password: b}\n", (), {"users.password"}),
+        ("s.yaml", "a: 1\n---\nb: 2\n", (), {"a", "b"}),
+        ("s.yaml", "image: v1\npassword: a\n", ("--encrypted-regex", "password"), {"password"}),
+        ("s.env", "PASSWORD=a\n", (), {"PASSWORD"}),
+        ("s.ini", "[db]\npassword=a\n", (), {"db.password"}),
+        ("tls.key", "a key", (), {"data"}),
+    ],
+)
+def test_only_encrypted_values_are_replaced(tmp_path, name, text, options, keys):
+    def encrypted(text):
+        encrypt(world, name, text, *options)
+        return encrypted_values((world.project / name).read_bytes(), name)
+
+    world = World(tmp_path)
+    before, after = encrypted(text), encrypted(text.replace("v1", "v2"))
+    assert (after.replaced_keys(before), after.modified >= before.modified) == (keys, True)
+
+
+def test_yaml_that_only_sops_reads_has_its_values_under_one_key():
+    value = "ENC[AES256_GCM,data:Sb2A,iv:{}EmG,tag:420n,type:str]"
+    text = f"a: !custom {value.format('first1')}\nsops:\n  mac: {value.format('second')}\n"
+    assert encrypted_values(text.encode(), "s.yaml").versions == {"": {"first1"}}
 
 
 def test_a_script_that_looks_for_encrypted_values_is_not_a_sops_file():

@@ -29,6 +29,8 @@ class CauseTraits(Struct, frozen=True, kw_only=True):
     """Whether a destruction in an ordinary deployment can be the reason. Advice then covers keeping the resource."""
     stops_unchanged_unit: bool = False
     """Whether the stop concerns the repeat of a current unit, and thus ends if a producer changes the unit's inputs."""
+    keeps_newer_version: bool = False
+    """Whether the unit goes back only if a person names it. Neither --approve-all nor a job's reviewer approves it."""
     is_failure: bool = False
     """Whether the unit's last attempt is recorded as failed."""
     may_be_reverted: bool = False
@@ -48,7 +50,8 @@ CAUSES: Mapping[Cause, CauseTraits] = {
     Cause.PLAN_DIFFERS: CauseTraits(workflow_approves=True),
     Cause.LOCAL_RUN: CauseTraits(),
     Cause.UNSAFE_RERUN: CauseTraits(workflow_approves=True, stops_unchanged_unit=True),
-    Cause.OLDER_SCRIPT: CauseTraits(workflow_approves=True),
+    Cause.OLDER_SCRIPT: CauseTraits(workflow_approves=True, keeps_newer_version=True),
+    Cause.OLDER_SECRET: CauseTraits(workflow_approves=True, keeps_newer_version=True),
     Cause.REPAIRED: CauseTraits(workflow_approves=True),
     Cause.OUTSIDE_PLAN: CauseTraits(workflow_approves=True, is_unreviewed=True, may_be_destruction=True),
     Cause.UNSEEN: CauseTraits(workflow_approves=True, is_unreviewed=True, may_be_destruction=True),

@@ -88,6 +88,14 @@ class Forks:
         """Return whether neither the source commit nor a recorded one contains the other, as with a hotfix."""
         return self._fork(recorded).relation is Relation.DIVERGED
 
+    def contains(self, recorded: str) -> bool:
+        """Return whether the source commit is known to be a recorded one, or to descend from it."""
+        return self._fork(recorded).relation is Relation.CONTAINS
+
+    def merge_base(self, recorded: str) -> str | None:
+        """Return the commit at which the source commit has diverged from a recorded one, if it has."""
+        return next(iter(self._fork(recorded).bases), None)
+
     def keeps(self, document: DesiredUnit, recorded: str, *, must_not_repeat: bool) -> bool:
         """Return whether a unit that the source commit lacks must stay. The commit `recorded` declares the unit.
 

@@ -61,12 +61,7 @@ class OlderScripts(Struct, frozen=True):
 
     def _is_chosen(self, ledger: Ledger) -> bool:
         """Return whether --source, a pin or a rollback has selected the source commit."""
-        source = self.prepared.source
-        if source.override or source.is_promoted_rollback or self.prepared.environment.source.commit:
-            return True
-        # `nyl status` compares with the commit of an unfinished rollback, although it has no --source.
-        pause = ledger.snapshot.pause
-        return pause is not None and pause.current_commit == source.commit
+        return bool(self.prepared.environment.source.commit) or self.prepared.source.is_chosen(ledger.snapshot.pause)
 
     def _has_rolled_back_value(self, unit: CheckedUnit, deployed: DesiredUnit) -> bool:
         """Return whether the rollback of a promotion replaces one of a script's values, such as its image."""

@@ -70,6 +70,7 @@ class Permits(Struct, frozen=True):
         observed = self.ledger.observed_of(unit.name)
         receipt = observed.receipt if observed else None
         scripts = self.source.older_scripts
+        is_ready = decision.status is DecisionStatus.READY
         return Candidate(
             unit.name,
             keyed.key,
@@ -84,6 +85,8 @@ class Permits(Struct, frozen=True):
             has_plan=unit.has_plan,
             has_terraform_state=unit.traits.has_terraform_state,
             goes_back=self._goes_back(unit, keyed, receipt),
+            older_secrets=self.source.older_secrets(unit, self.ledger) if is_ready else (),
+            attempted=self.ledger.has_attempt(unit.name),
             is_rolled_back=decision.for_reads and scripts.is_rollback(unit, self.ledger),
         )
 

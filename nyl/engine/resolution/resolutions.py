@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.engine.model.reads import ChangedRead
+from nyl.engine.model.stops import Stop
 from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.engine.resolution.older_scripts import OlderScripts
 from nyl.engine.resolution.producers import (
@@ -17,7 +18,9 @@ from nyl.engine.rules.executions.decision import (
     Decision,
     DecisionStatus,
 )
+from nyl.engine.rules.executions.older_secrets import OlderFile
 from nyl.engine.rules.executions.retests import Retest, RetestMethod
+from nyl.engine.rules.runs.ledger import Ledger
 from nyl.project.units import UnitAddress
 from nyl.state.model.documents import InputRecord, Provenance, Receipt
 
@@ -61,6 +64,8 @@ class Resolution(Struct, frozen=True):
     """Whether a direct or indirect producer waits to run an older version, which may change this unit's inputs."""
     may_go_back: bool = False
     """Whether a script will wait to run an older version if its producers change its inputs."""
+    later_stop: Stop | None = None
+    """For a unit that waits for a producer, its stop for an older secret, which follows whatever the producer does."""
 
     @property
     def is_skipped(self) -> bool:
@@ -95,6 +100,8 @@ class SourceFacts(Struct, frozen=True):
     """Returns the changed files that a Command read outside its `spec.files`."""
     older_scripts: OlderScripts
     """Finds the scripts of which the source has an older version than the deployed one."""
+    older_secrets: Callable[[CheckedUnit, Ledger], tuple[OlderFile, ...]]
+    """Returns the SOPS files from which a unit would get an earlier secret than the deployed one."""
 
 
 class KeyedInputs(Struct, frozen=True):

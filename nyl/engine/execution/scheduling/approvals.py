@@ -154,7 +154,8 @@ def _is_approvable_early(resolution: Resolution | None) -> bool:
     if resolution is None or resolution.status is not DecisionStatus.BLOCKED:
         return False
     stop = resolution.decision.stop
-    return resolution.may_go_back or (stop is not None and stop.is_approvable_early)
+    may_go_back = resolution.may_go_back or resolution.later_stop is not None
+    return may_go_back or (stop is not None and stop.is_approvable_early)
 
 
 def _approved_units(approvals: Approvals, among: Approvable) -> Iterator[tuple[str, str | None]]:
@@ -178,7 +179,7 @@ def _may_await_approval(resolution: Resolution) -> bool:
     # which may need an approval if it is not safe to repeat.
     if decision.inspecting and decision.unsafe:
         return True
-    # --approve-all must not repeat a one-off script in a rollback, or because of a file that no one has listed.
+    # --approve-all must not restore an older script or secret, or repeat a script for a file that no one has listed.
     if decision.awaits_edit or decision.keeps_newer_version:
         return False
     return decision.status is DecisionStatus.AWAITING_APPROVAL

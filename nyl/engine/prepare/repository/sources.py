@@ -35,6 +35,7 @@ from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.git.merges import squash_commit
 from nyl.git.worktree.snapshots import WorktreeSnapshot
 from nyl.project.resources import Environment
+from nyl.state.model.documents import Pause
 from nyl.state.model.promotions import PromotionRecord
 
 
@@ -67,6 +68,12 @@ class Source(Struct, frozen=True):
     def is_promoted_rollback(self) -> bool:
         """Whether a rollback of a promotion selected the commit."""
         return self.promotion is not None and self.promotion.rollback
+
+    def is_chosen(self, pause: Pause | None) -> bool:
+        """Return whether --source or a rollback has selected the commit. `pause` is the environment's."""
+        # `nyl status` compares with the commit of an unfinished rollback, although it has no --source.
+        is_restored = pause is not None and pause.current_commit == self.commit
+        return bool(self.override) or self.is_promoted_rollback or is_restored
 
     @property
     def worktree(self) -> dict[str, object] | None:

@@ -14,7 +14,7 @@ shows that plan. Otherwise, the step starts with the command that shows the plan
 from collections.abc import Iterable
 
 from nyl.core.manual import OUTAGE, VARYING_PLANS
-from nyl.core.sentences import REASON, CommandLine, Phrase, Sentence, command, map_commands
+from nyl.core.sentences import REASON, Clauses, CommandLine, Phrase, Sentence, command, map_commands
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.causes import cause_traits
@@ -49,6 +49,10 @@ def execution_step(
         reconcile = reconcile.with_options(unit=unit)
     plan_command = command("plan", environment, unit=unit, reapply=needs.reapply)
     with_approval = approving(reconcile, unit, needs, shown_digest)
+    if stop.cause is Cause.OLDER_SECRET:
+        # Approved by name, a rollback still stops at a deletion, and shows it. Only a workflow needs the digest.
+        by_name = replace(reconcile.with_options(approve=unit), digests=with_approval.digests)
+        return _older_secret_step(unit, by_name, plan_command if needs.has_plan else None)
     approval_step = _review_and_run(with_approval, plan_command, needs, is_shown=shown_digest is not None)
 
     # If the plan can lose data, the step also explains how to keep the data. If the plan removes Kubernetes volumes,
@@ -65,6 +69,15 @@ def execution_step(
     if stop.cause is Cause.NO_DESTROY:  # For example, a rollback would delete a disk that the newer version has added.
         return keep_step(changes, approval_step) or _no_destroy_step(environment, unit, stop, reconcile, approval_step)
     return approval_step
+
+
+def _older_secret_step(unit: str, approval: CommandLine, plan_command: CommandLine | None) -> str:
+    """Offer a revert or an approval. Until one of them, the unit keeps the version that may be broken."""
+    review = Sentence("review the change ", _with_plan(plan_command), ", then ") if plan_command else ""
+    return Clauses(
+        f"to change {unit} without that value, deploy a revert or a fix that keeps the current SOPS file",
+        Sentence("if the earlier value is still valid, ", review, "run ", approval),
+    )
 
 
 def _no_destroy_step(environment: str, unit: str, stop: Stop, reconcile: CommandLine, approval_step: str) -> str:
@@ -149,12 +162,15 @@ def _review_and_run(advised: CommandLine, plan_command: CommandLine, needs: Need
         return Sentence("review the reported plan, then run ", advised)
     if needs.has_plan and (needs.approval or needs.teardown):
         subject = "the change and its digest" if needs.approval else "the teardown"
-        # A terminal prints "with `nyl plan -e dev`". A workflow prints "in", and may refer to its summary instead.
-        where = Sentence(Phrase("with ", in_workflow="in "), replace(plan_command, is_for_review=True))
-        return Sentence(f"review {subject} ", where, ", then run ", advised)
+        return Sentence(f"review {subject} ", _with_plan(plan_command), ", then run ", advised)
     if needs.approval:
         return Sentence("review the unit, then run ", advised)
     return Sentence("run ", advised)
+
+
+def _with_plan(plan_command: CommandLine) -> Sentence:
+    """A terminal prints "with `nyl plan -e dev`". A workflow prints "in", and may refer to its summary instead."""
+    return Sentence(Phrase("with ", in_workflow="in "), replace(plan_command, is_for_review=True))
 
 
 def routine_advice(unit: UnitReport) -> str:

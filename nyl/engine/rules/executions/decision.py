@@ -19,6 +19,7 @@ from msgspec import Struct
 from nyl.core.sentences import Clauses, Phrase
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
+from nyl.engine.model.causes import cause_traits
 from nyl.engine.model.stops import INPUTS_CHANGED, NO_RECEIPT, NOT_EVALUATED, Cause, NeededOptions, Stop, failure_stop
 from nyl.engine.rules.keys.dependency_runs import rerun_reason
 from nyl.engine.rules.keys.variable_hashes import variables_reason
@@ -60,6 +61,8 @@ class Decision(Struct, frozen=True):
     """Whether --reapply makes the unit run."""
     for_reads: bool = False
     """Whether a script's only change is to files that it read, but that its `spec.files` does not list."""
+    attempted: bool = False
+    """For a unit that keeps its newer version, whether an unsuccessful execution has outdated its receipt."""
     restores: bool = False
     """Whether the driver must also revert manual changes to the resources, because of drift or --reapply."""
     unsafe: bool = False
@@ -85,8 +88,8 @@ class Decision(Struct, frozen=True):
 
     @property
     def keeps_newer_version(self) -> bool:
-        """Whether a script waits for a person to approve its older version, as in a rollback."""
-        return self.stop is not None and self.stop.cause is Cause.OLDER_SCRIPT
+        """Whether the unit waits for a person to approve its older script or secret, as in a rollback."""
+        return self.stop is not None and cause_traits(self.stop.cause).keeps_newer_version
 
     @property
     def readable(self) -> bool:
@@ -94,7 +97,8 @@ class Decision(Struct, frozen=True):
         # With one of the three flags, the receipt has the present key. If a drift repair has failed and its retry
         # awaits approval, the receipt is not valid, so `run_rules.permit` clears `drifted` for that unit.
         if self.status is DecisionStatus.AWAITING_APPROVAL:
-            return self.drifted or self.repaired or self.forced or self.awaits_edit or self.keeps_newer_version
+            has_valid_newer_version = self.keeps_newer_version and not self.attempted
+            return self.drifted or self.repaired or self.forced or self.awaits_edit or has_valid_newer_version
         return self.status in (DecisionStatus.CURRENT, DecisionStatus.HELD, DecisionStatus.DRIFTED)
 
 

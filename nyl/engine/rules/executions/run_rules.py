@@ -21,6 +21,7 @@ from nyl.core.structs import replace
 from nyl.engine.model.stops import DRIFT, Cause, NeededOptions, Stop, failure_stop
 from nyl.engine.rules.executions.decision import Decision, DecisionStatus, drifted_decision
 from nyl.engine.rules.executions.exec_repairs import repair_approval_reason
+from nyl.engine.rules.executions.older_secrets import OlderFile, older_secret_stop
 from nyl.engine.rules.plans import approvals
 from nyl.engine.rules.plans.approvals import MANUAL_APPROVAL, ApprovalSubject
 from nyl.engine.rules.plans.permissions import Consent, Permission
@@ -68,7 +69,7 @@ class RunRules(Struct, frozen=True):
     allowed_to_undo: frozenset[str] = frozenset()
     """The units that are approved without a digest. `may_undo_deployments` does not stop them, with any inputs."""
     allowed_to_go_back: frozenset[str] = frozenset()
-    """The scripts that a person has named to run an older version. Their producers may still change their inputs."""
+    """The units that a person has named to run an older version. Their producers may still change their inputs."""
     unretried: frozenset[str] = frozenset()
     """The units that have failed in an earlier pass of this command. Only the next command retries them."""
 
@@ -114,6 +115,10 @@ class Candidate(Struct, frozen=True):
     has_terraform_state: bool = False
     goes_back: bool = False
     """Whether the execution would run an older version of a script that may be a migration."""
+    older_secrets: tuple[OlderFile, ...] = ()
+    """The SOPS files from which the execution would get an earlier secret than the deployed one."""
+    attempted: bool = False
+    """Whether an unsuccessful execution may have changed the resources since the receipt."""
     is_rolled_back: bool = False
     """Whether a rollback is what changes the unlisted files that a script read."""
 
@@ -172,6 +177,9 @@ def _permit_current(candidate: Candidate, rules: RunRules) -> Decision:
 def _permit_ready(candidate: Candidate, rules: RunRules) -> Decision:
     """Check the approval of a unit that has to run, and decide whether its execution also undoes drift."""
     decision = candidate.decision
+    if candidate.older_secrets and not _is_named_by_person(candidate, rules):
+        stop = older_secret_stop(candidate.older_secrets, is_older_script=candidate.goes_back)
+        return _stopped(candidate, replace(decision, attempted=candidate.attempted), stop)
     if candidate.goes_back:
         if not _is_allowed_to_go_back(candidate, rules):
             return _stopped(candidate, decision, _OLDER_SCRIPT)
@@ -198,8 +206,11 @@ def _waits_for_edit(candidate: Candidate) -> bool:
 
 def _is_allowed_to_go_back(candidate: Candidate, rules: RunRules) -> bool:
     # --reapply names the unit too, and runs even one that is forward-only.
-    is_named = candidate.unit in rules.allowed_to_go_back or candidate.unit in rules.reapplied
-    return is_named or _is_approved_by_person(candidate, rules)
+    return candidate.unit in rules.reapplied or _is_named_by_person(candidate, rules)
+
+
+def _is_named_by_person(candidate: Candidate, rules: RunRules) -> bool:
+    return candidate.unit in rules.allowed_to_go_back or _is_approved_by_person(candidate, rules)
 
 
 def _is_approved_by_person(candidate: Candidate, rules: RunRules) -> bool:
