@@ -64,6 +64,9 @@ def command(
     help="The unit; repeatable.  [required]",
 )
 @single_option("--reason", type=text_value, default="", metavar="TEXT", help="Reason to record in the history.")
+@click.option(
+    "--end-rollback", is_flag=True, help="Resume a rolled-back unit without a fix, as after a false alarm or a drill."
+)
 @wait_lease_option
 @author_option
 @local_option
@@ -75,10 +78,12 @@ def resume_command(
     wait_lease: timedelta | None,
     author: Identity | None,
     output: str,
+    end_rollback: bool = False,
 ) -> Exit:
     """Remove holds from units. The next reconcile or teardown performs their pending work.
 
-    The units that one `nyl rollback --unit` holds are resumed together.
+    The units that one `nyl rollback --unit` holds are resumed together, once the source has changed one of them.
+    Merge or promote the fix first, then resume and deploy.
 
     This does not clear a failed or uncertain condition; use `nyl recover` for that. A freeze remains until
     `nyl unfreeze`, and a rollback's pause until `nyl reconcile --end-rollback`.
@@ -90,5 +95,9 @@ def resume_command(
         )
     operation = StateOperation("resume", environment, author, wait_lease)
     return run_state_operation(
-        operation, lambda workspace: resume(workspace, with_reviewers(workspace, operation), units, reason), output
+        operation,
+        lambda workspace: resume(
+            workspace, with_reviewers(workspace, operation), units, reason, ends_rollback=end_rollback
+        ),
+        output,
     )

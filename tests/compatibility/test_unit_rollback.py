@@ -29,6 +29,12 @@ def test_an_upgrade_runs_no_unit_and_a_fix_waits_for_a_resume(world: World) -> N
     assert world.ran() == ["app", "v3"]
 
 
+def test_a_resume_waits_for_the_fix(world: World) -> None:
+    refused = world.report("resume", "-e", "dev", "--unit", "app", exits=2)
+
+    assert "still has the version that was rolled back" in refused.diagnostics[-1]["message"]
+
+
 def test_a_reapply_runs_the_restored_version(world: World) -> None:
     world.reconcile("--unit", "app", "--reapply", "--reason", "Restart")
 

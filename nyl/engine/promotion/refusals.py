@@ -21,6 +21,7 @@ from nyl.engine.promotion.requirements import Requirements, describe_rejection, 
 from nyl.engine.promotion.search import Search
 from nyl.engine.promotion.states import SettledVersion
 from nyl.engine.promotion.unsettled import unsettled_reason
+from nyl.engine.rules.executions.rollback_holds import is_rolled_back_unit
 from nyl.engine.rules.promotions.overtaking import holds_to_add
 from nyl.engine.rules.promotions.stages import unrecorded_commit_fix
 from nyl.engine.rules.promotions.versions import FailedAttestation, Rejection, RolledBack
@@ -81,7 +82,10 @@ def _code_and_fix(search: Search, version: SettledVersion, choose_another: str) 
         first_fix = retest_fix(source, version, rejections) if can_retest else choose_another
         return _rejection_code(rejections), Sentence(first_fix, "; ", _override_fix(search, commit))
     if overtaken := search.overtaken_holds(version):
-        fix = Sentence("to deploy the held change, ", run_steps(_held_change_steps(search, version, overtaken)))
+        documents = search.source_versions.snapshot.desired
+        is_rolled_back = any(is_rolled_back_unit(documents.get(unit)) for unit in overtaken)
+        opening = "once the fix is merged, " if is_rolled_back else "to deploy the held change, "
+        fix = Sentence(opening, run_steps(_held_change_steps(search, version, overtaken)))
         if holds := holds_to_add(overtaken):
             fix = Sentence("to promote only the other changes, first ", run_steps(holds), "; ", fix)
         return Code.PROMOTE_NO_EVIDENCE, fix

@@ -44,6 +44,7 @@ from nyl.report.markdown.workflow_approvals import from_branch, workflow_name
 _OPERATIONS = {
     ("hold",): "hold",
     ("resume",): "resume",
+    ("resume", "end-rollback"): "resume",
     ("unfreeze",): "unfreeze",
     ("recover",): "recover",
     ("recover", "retry"): "recover",
@@ -130,7 +131,7 @@ class WorkflowChooser:
                 return None
             options -= {"ignore-freeze", "reason"}
         # These options are meant to replace a rollback or a hotfix. A workflow does that only with an approval.
-        if options & {"end-rollback", "drop-hotfix"} and approve_url(self.context):
+        if line.name != "resume" and options & {"end-rollback", "drop-hotfix"} and approve_url(self.context):
             return self._approve(line)
         if self._deploys_to_another_stage(line, options):
             return self._operate_with_revision("deploy", line.values("source")[0], line)
@@ -319,7 +320,9 @@ def _only_shows_plan(line: CommandLine, options: set[str]) -> bool:
 
 
 def _id_input(line: CommandLine) -> str:
-    """Return the value for the `id` input of `nyl-operate`: a run, a plan's digest or a lock."""
+    """Return the value for the `id` input of `nyl-operate`: a run, a plan's digest, a lock or `end-rollback`."""
+    if line.has("end-rollback"):
+        return "end-rollback"
     runs = [*line.values("accept"), *line.values("run")]
     if runs:
         return runs[0]

@@ -56,6 +56,7 @@ def test_the_action_runs_each_operation_that_the_workflow_offers(operation):
         ("hold", {"until": "3d"}, "leave until empty"),
         ("freeze", {"unit": "", "until": "3d --author=x"}, "such as 3d"),
         ("resume", {"unit": ""}, "the operation unfreeze"),
+        ("resume", {"id": "1"}, "set it to end-rollback"),
         ("unfreeze", {}, "the operation resume"),
         ("hold", {"id": "1"}, "leave id empty"),
         ("hold", {"revision": "v1"}, "leave revision empty"),

@@ -171,9 +171,10 @@ def test_a_week_of_promotions(world, teams):
 
     # The fix and another team's release wait for the end of the freeze.
     stage(billing=2, mailer=3)
-    assert teams.operate("resume", "Mails are fixed", unit="mailer"), teams.log
-    assert (teams.follow(DEPLOY), teams.live()) == (False, (1, 1, 3)), teams.log
+    assert (promote(), teams.live()) == (False, (1, 1, 3)), teams.log
     assert teams.follow("or end it with", "Audit passed"), teams.log
+    assert (teams.follow(DEPLOY), teams.live()) == (True, (2, 1, 3)), teams.log
+    assert teams.operate("resume", "Mails are fixed", unit="mailer"), teams.log
     assert (teams.follow(DEPLOY), teams.live()) == (True, (2, 3, 3)), teams.log
     assert teams.status_stops() == []
 
@@ -182,7 +183,7 @@ def test_a_week_of_promotions(world, teams):
         "reconcile: 1 executed (mailer); approved by mona; Mails are empty",
         "freeze: frozen until END; approved by mona; Annual audit",
         "promote: promotion 3; approved by mona; Login is down",
-        "resume: 1 resumed (mailer); approved by mona; Mails are fixed",
         "unfreeze: approved by mona; Audit passed",
         "promote: promotion 4; approved by mona",
+        "resume: 1 resumed (mailer); approved by mona; Mails are fixed",
     ]

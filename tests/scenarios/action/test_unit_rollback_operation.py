@@ -62,3 +62,15 @@ def test_the_form_that_approves_a_waiting_unit_keeps_the_unit(world, github):
     form = dict(re.findall(r"`([\w-]+): (.*?)`", re.search(r"`operation: rollback`.*?`reason: <text>`", approval)[0]))
 
     assert (roll_back(github, **form), versions(world)) == (True, ("v1", "v2")), github.log
+
+
+def test_a_resume_without_a_fix_prints_the_form_for_a_false_alarm(world, github):
+    broken(world)
+    assert roll_back(github, unit="app"), github.log
+    form = {"operation": "resume", "environment": "production", "unit": "app", "reason": "False alarm"}
+
+    assert not github.dispatch("nyl-operate", **form)
+    assert "`operation: resume`, `environment: production`, `unit: app`, `id: end-rollback`" in github.log
+
+    assert github.dispatch("nyl-operate", **form, id="end-rollback"), github.log
+    assert (github.dispatch("nyl-reconcile"), versions(world)) == (True, ("v2", "v2")), github.log

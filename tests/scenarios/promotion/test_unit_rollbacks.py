@@ -129,8 +129,9 @@ def test_a_printed_step_survives_other_releases_and_expires_with_the_fix(tmp_pat
     paste(world, step)
     assert (world.both(), world.ran()) == ("v1 v3", ["portal", "mailer"])
 
+    world.services(mailer="v4").commit()
     world.nyl("resume", "-e", "prod", *MAILER)
-    world.services(mailer="v4").release()
+    world.release()
     assert "expired" in paste(world, step, exits=2).diagnostics[-1]["message"]
 
 
@@ -149,8 +150,9 @@ def test_a_whole_rollback_still_undoes_the_last_release(tmp_path):
 def test_a_rollback_after_the_resume_does_not_return_to_the_bug(tmp_path, fix):
     world = broken(tmp_path)
     world.roll_back(*MAILER)
+    world.services(mailer=fix).commit()
     world.nyl("resume", "-e", "prod", *MAILER)
-    world.services(mailer=fix).release(exits=(0, 3))
+    world.reconcile("-e", "prod", exits=(0, 3))
     if fix == "bad":
         assert "--unit mailer" in fix_of(world.status(), "NYL-ROLLBACK-REFUSED")
 
@@ -187,7 +189,7 @@ def test_readers_follow_but_a_migration_is_held_and_a_possible_one_waits(tmp_pat
 
     world.nyl("reconcile", "-e", "prod", "--unit", "migrate", "--reapply", "--reason", "Still held", exits=2)
 
-    world.nyl("resume", "-e", "prod", "--unit", "build")
+    world.nyl("resume", "-e", "prod", "--unit", "build", "--end-rollback")
     assert world.holds() == set()
 
 
@@ -240,7 +242,7 @@ def test_a_version_that_the_source_stage_rolled_back_is_rejected(tmp_path):
     bad = world.services(mailer="v3").commit()
     world.reconcile()
     world.nyl("rollback", "-e", "dev", *MAILER, "--yes")
-    world.nyl("resume", "-e", "dev", *MAILER)
+    world.nyl("resume", "-e", "dev", *MAILER, "--end-rollback")
 
     pipeline.promote(world, "--revision", good, "--reason", "release")
     refused = pipeline.promote(world, "--revision", bad, "--reason", "release", exits=2)
@@ -366,7 +368,7 @@ def test_a_reapply_repeats_the_restored_version_and_keeps_the_hold(tmp_path):
 def test_after_a_resume_without_a_fix_the_whole_release_can_be_rolled_back(tmp_path):
     world = broken(tmp_path)
     world.roll_back(*MAILER)
-    paste(world, "nyl resume -e prod --unit mailer", "nyl reconcile -e prod")
+    paste(world, "nyl resume -e prod --unit mailer --end-rollback", "nyl reconcile -e prod")
 
     world.roll_back()
 

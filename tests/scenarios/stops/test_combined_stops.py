@@ -71,7 +71,7 @@ def test_the_wrong_command_names_the_right_one_and_ends_nothing(released, stop, 
     [
         ("unfreeze -e dev --unit web", "nyl resume -e dev --unit <unit>"),
         ("freeze -e dev --unit web", "nyl hold -e dev --unit <unit> --reason <text>"),
-        ("resume -e dev --end-rollback", END_ROLLBACK),
+        ("resume -e dev --end-rollback", "nyl reconcile --end-rollback"),
         ("unfreeze -e dev --end-rollback", END_ROLLBACK),
     ],
 )
@@ -108,7 +108,7 @@ def resumed(world):
     world.unit("web", script=": broken").commit()
     world.reconcile()
     run(world, ROLL_BACK_WEB)
-    run(world, RESUME)
+    run(world, f"{RESUME} --end-rollback")
     return world
 
 

@@ -35,7 +35,7 @@ def urgent_change(world):
 
 
 def resume(world):
-    return follow(world, "nyl resume -e prod --unit mailer")
+    return follow(world, "nyl resume -e prod --unit mailer --end-rollback")
 
 
 def manual_rotations(world):

@@ -33,6 +33,7 @@ from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange,
 from nyl.state.model.documents import EnvironmentRecord, Hold, LifecycleState
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.errors import LeaseUnavailable
+lazy from nyl.engine.commands.recovery.unfixed_units import check_fixed
 
 _MINIMUM_LEASE_WAIT = timedelta(seconds=30)
 """The minimum wait for the lease if the holds cannot be sent to the command that has it."""
@@ -114,10 +115,13 @@ def hold(workspace: Workspace, operation: StateOperation, units: Sequence[str], 
     return operate_after_import(workspace, replace(operation, wait_lease=wait), request.state_change)
 
 
-def resume(workspace: Workspace, operation: StateOperation, units: Sequence[str], reason: str) -> Report:
+def resume(
+    workspace: Workspace, operation: StateOperation, units: Sequence[str], reason: str, *, ends_rollback: bool = False
+) -> Report:
     """Lift holds. Each unit continues as before its hold, or with a deletion that was waiting for the hold to end.
 
-    Raises NYL-UNIT-UNKNOWN for an unrecorded unit, and the errors of `check_resumable` and `operate_after_import`.
+    With `ends_rollback`, a rolled-back unit is resumed even if the source has no fix. Raises NYL-UNIT-UNKNOWN for an
+    unrecorded unit, and the errors of `check_resumable`, `check_fixed` and `operate_after_import`.
     """
     named = named_units(operation.environment, units)
     environment = environment_named(workspace, operation.environment)
@@ -126,6 +130,8 @@ def resume(workspace: Workspace, operation: StateOperation, units: Sequence[str]
         check_resumable(workspace, environment, snapshot, held_together(snapshot.desired, named))
         remaining = stops_after_resume(environment, snapshot, actor.at)
         try:
+            if not ends_rollback:
+                check_fixed(workspace, environment, snapshot, named)
             change = _resumption(snapshot, named, reason)
         except NylError as error:
             error.warnings = remaining

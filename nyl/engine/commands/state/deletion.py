@@ -20,6 +20,7 @@ from nyl.engine.prepare.repository.workspace import Workspace, commit_identity
 from nyl.engine.prepare.states.environment_lookup import declared_environment, for_deletion, state_of
 from nyl.engine.removal.teardowns.teardowns import Teardowns
 from nyl.engine.resolution.dead_runs import read_state_or_wait_for_import
+from nyl.engine.rules.executions.rollback_holds import is_rolled_back_unit
 from nyl.engine.rules.removal.teardown import TeardownStatus
 from nyl.engine.run.state_operations import DraftTransition, StateChange, StateOperation, operate, take_lease
 from nyl.state.model.documents import LifecycleState
@@ -88,7 +89,7 @@ def _check_deletable(teardowns: Teardowns) -> None:
     for unit, document in sorted(recorded_units.items()):
         # An earlier `nyl teardown --all` holds torn-down units, so that no reconcile recreates them. Ignore those.
         if has_incarnation(document) and ledger.is_held(unit):
-            problems.add(_held_error(environment, unit))
+            problems.add(_held_error(environment, unit, is_rolled_back=is_rolled_back_unit(document)))
     # Suppose that `app` has Retain, and uses `db` of another environment. nyl rejects a teardown of `db` only as long
     # as this state records `app` as its consumer. Deleting the state would remove that protection.
     for unit, decision in teardowns.decide_and_apply().items():
@@ -104,9 +105,10 @@ def _check_deletable(teardowns: Teardowns) -> None:
     problems.raise_any()
 
 
-def _held_error(environment: str, unit: str) -> NylError:
+def _held_error(environment: str, unit: str, *, is_rolled_back: bool) -> NylError:
     message = f"Unit {unit} of {environment} is held, so the state cannot be deleted. No unit was torn down."
-    fix = Sentence("lift the hold with ", command("resume", environment, unit=unit), ", then run this command again")
+    resume = command("resume", environment, unit=unit, end_rollback=is_rolled_back)  # It needs no fix to be deleted.
+    fix = Sentence("lift the hold with ", resume, ", then run this command again")
     return NylError(Code.STATE_IN_USE, message, fix, environment=environment, unit=unit)
 
 
