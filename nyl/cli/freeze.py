@@ -64,7 +64,8 @@ def command(
     For an urgent change, pass --ignore-freeze and --reason to `nyl reconcile` or `nyl promote`. `nyl rollback`,
     `nyl teardown` and `nyl recover` still work. A second freeze replaces the reason and the end.
 
-    To stop only some units, use `nyl hold`.
+    The freeze starts immediately, but a deployment that is already running may finish. To stop only some units, also
+    in that deployment, use `nyl hold`.
     """
     if not reason.strip():
         raise click.UsageError("A freeze requires --reason TEXT.")

@@ -9,7 +9,8 @@ Suppose that a commit changes `db` and removes `cache`. `Run.report` performs th
 5. `_commit` writes the transition and releases the lease. `report` returns the environment's *section* of the report.
 
 A run *ends early* if it is cancelled or cannot write its transition, for example because a person has pushed to the
-state meanwhile. It never decides twice. The next run imports its results from its run ref.
+state meanwhile. It never decides twice. The next run imports its results from its run ref. A freeze does not end a run:
+the transition keeps it.
 """
 
 from abc import ABC, abstractmethod
@@ -37,6 +38,7 @@ from nyl.engine.removal.teardowns.record import TeardownRecord
 from nyl.engine.rules.executions.holds import DeclaredKinds, ensure_held
 from nyl.engine.rules.removal.lifecycle import Kind
 from nyl.engine.rules.removal.teardown import TeardownStatus
+from nyl.engine.rules.rollbacks.freezes import added_freeze, with_freeze
 from nyl.engine.run.commit_messages import RunDescription, headline, summary, trailers
 from nyl.engine.run.early_end import end_early, state_edited_error
 from nyl.engine.run.transaction import Transaction, decide_and_write
@@ -226,8 +228,8 @@ class Run(ABC):
             run = RunDescription(facts.operation, self._name, facts.run, facts.source_commit, runner, clock.now())
             released = _release_lease(session, run, clock, conclusion.consumption, conclusion.unit_kinds)
         except StateMoved:
-            # Every command takes the lease before it changes the state, so a person has pushed to it. This run's
-            # decisions may contradict that edit. The next run checks everything again, and imports these results.
+            # Only a freeze changes the state without the lease, so a person has pushed to it. This run's decisions
+            # may contradict that edit. The next run checks everything again, and imports these results.
             return self._end_early(session, conclusion, state_edited_error(self._name, self._continuation))
         except NylError as error:
             # Raising the error would drop the report of the units that ran.
@@ -241,7 +243,18 @@ class Run(ABC):
         if transition.empty:
             return _NO_COMMITS
         self._workspace.progress(self._name, "writing the results")
-        return session.commit(transition, self._transaction.archive)  # `archive` keeps the source of a --worktree run.
+        while True:
+            before = session.snapshot.environment_record
+            try:
+                # `archive` keeps the source of a --worktree run.
+                return session.commit(transition, self._transaction.archive)
+            except StateMoved as moved:
+                # `nyl freeze` does not wait for the lease. Keep its freeze, which does not affect this run's results.
+                changed_only_record = moved.paths == (self._transaction.store.access.paths.environment,)
+                freeze = added_freeze(before, session.snapshot.environment_record) if changed_only_record else None
+                if freeze is None:
+                    raise
+                transition = with_freeze(transition, freeze)
 
     def _end_early(self, session: Session, conclusion: RunConclusion, cause: NylError | None) -> _CommitResult:
         """End the run early. `cause` is the error that stopped it, or None if it was cancelled."""

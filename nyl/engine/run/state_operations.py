@@ -6,6 +6,7 @@ comes first, it calls the function again.
 """
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from datetime import timedelta
 from typing import Any
 
@@ -14,6 +15,7 @@ from msgspec import Struct, field
 import nyl
 from nyl.core.clock import Instant
 from nyl.core.diagnostics import Diagnostic
+from nyl.core.ids import new_id
 from nyl.core.sentences import CommandLine
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
@@ -23,12 +25,14 @@ from nyl.engine.prepare.states.environment_lookup import state_of
 from nyl.engine.rules.advice.repeat_commands import continuing_command, finish_rollback_command
 from nyl.engine.rules.plans.approvers import Approver, approved_entry
 from nyl.engine.run.commit_messages import format_headline
-from nyl.engine.run.transaction import Transaction, decide_and_write
+from nyl.engine.run.transaction import ATTEMPTS, Transaction, decide_and_write, moved_too_often
 from nyl.git.config import Identity
 from nyl.state.model import commit_message
 from nyl.state.model.snapshot import Consumption, Landed, StateSnapshot, Transition
+from nyl.state.storage.push import StateMoved
 from nyl.state.store import StateStore
 lazy from nyl.state.leasing.session import Session
+lazy from nyl.state.leasing.signals import commit_without_lease
 
 
 class StateOperation(Struct, frozen=True):
@@ -105,6 +109,31 @@ def operate_on(workspace: Workspace, store: StateStore, operation: StateOperatio
             return build_report(operation, session.snapshot, change, landed)
 
         return decide_and_write(session, decide_change, write)
+
+
+def operate_without_lease(workspace: Workspace, store: StateStore, operation: StateOperation, decide: Decide) -> Report:
+    """Change a state while another command has its lease. Raises the errors of `decide` and of reading and pushing.
+
+    The change must consist of a commit message or a freeze. Any other change would end a run that has the lease.
+    """
+    actor = Actor(commit_identity(workspace, operation.author), new_id(), workspace.clock.now())
+    for _ in range(ATTEMPTS):
+        snapshot = store.read()
+        store.check_project(snapshot)
+        change = decide(snapshot, actor)
+        if change.transition.empty:
+            return build_report(operation, snapshot, change, Landed(desired=None, observed=None))
+        transition = with_commit_message(workspace, operation, change, actor)
+        with suppress(StateMoved):  # The lease's holder has written first, so decide on its result.
+            landed = commit_without_lease(store.access, actor.identity, transition, snapshot)
+            return build_report(operation, snapshot, change, landed)
+    raise moved_too_often(operation.environment, ATTEMPTS)
+
+
+def with_warning(report: Report, warning: Diagnostic) -> Report:
+    """Add a warning to an operation's report."""
+    (section,) = report.environments
+    return replace(report, environments=(replace(section, diagnostics=(*section.diagnostics, warning)),))
 
 
 def take_lease(workspace: Workspace, store: StateStore, operation: StateOperation, identity: Identity) -> Session:

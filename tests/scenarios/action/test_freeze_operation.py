@@ -7,6 +7,7 @@ import pytest
 from tests.scenarios.action.test_deploy_operation import live, release, start, summary
 from tests.scenarios.action.test_rollback_operation import first_release, promote, roll_back, ship
 from tests.support.actions.hosting import Hosting
+from tests.support.faults.interruptions import suspend_at
 from tests.support.servers.git_host import serve_git_host
 from tests.support.worlds import pipeline
 
@@ -67,3 +68,15 @@ def test_a_promotion_passes_with_its_checkbox_and_a_rollback_without(world, gith
     assert pipeline.promoted(world) == (2, urgent, "app:v3")
     assert roll_back(github, "staging"), github.log
     assert pipeline.promoted(world) == (3, good, "app:v2")
+
+
+def test_a_freeze_does_not_wait_for_a_running_deployment(world, github):
+    first_release(world)
+    release(world, "v2").commit()
+    line = ("reconcile", "-e", "production")
+    running = suspend_at(world, "before push of results #1", *line, meanwhile=lambda: freeze(github, "production"))
+    assert running.code == 0, running.stderr
+    assert re.search("::warning.*started before the freeze, and may finish", github.log), github.log
+
+    release(world, "v3").commit(push=False)
+    assert (github.merge(), live(world)) == (False, "v2")

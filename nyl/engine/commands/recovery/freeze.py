@@ -1,5 +1,9 @@
 """`nyl freeze` and `nyl unfreeze`: store or remove the freeze in an environment's record.
 
+Incidents often begin during a deployment, with another job waiting for the lease. If the lease is taken, `nyl freeze`
+therefore writes without it. A run that has the lease adds the freeze to its own transition. Any other command decides
+again, so a promotion that is not yet recorded stops.
+
 `engine/rules/rollbacks/freezes.py` decides what a freeze stops.
 """
 
@@ -16,12 +20,21 @@ from nyl.engine.commands.recovery.run_import import Imported, operate_after_impo
 from nyl.engine.model.results import Report
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.prepare.states.environment_lookup import environment_named, state_of
+from nyl.engine.rules.rollbacks.freezes import frozen_again_error, running_deployment_warning
 from nyl.engine.rules.rollbacks.remaining_stops import stops_after_unfreeze
-from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation
+from nyl.engine.run.state_operations import (
+    Actor,
+    DraftTransition,
+    StateChange,
+    StateOperation,
+    operate_without_lease,
+    with_warning,
+)
 from nyl.state.model.commit_message import OPERATION, VERSION
 from nyl.state.model.documents import Freeze
 from nyl.state.model.former_names import environment_names
 from nyl.state.model.snapshot import StateSnapshot
+from nyl.state.storage.errors import LeaseUnavailable
 from nyl.state.storage.history import transitions
 
 _FIRST_RELEASE_WITH_FREEZES = (0, 14)
@@ -37,7 +50,7 @@ def freeze(workspace: Workspace, operation: StateOperation, reason: str, until: 
     if environment_named(workspace, name).is_preview:
         raise _cannot_freeze(name, "it is a preview")
 
-    def decide(snapshot: StateSnapshot, actor: Actor, _imported: Imported) -> StateChange:
+    def decide(snapshot: StateSnapshot, actor: Actor, _imported: Imported | None = None) -> StateChange:
         record = snapshot.environment_record
         if record is None:
             raise _cannot_freeze(name, "it has never been deployed")
@@ -54,18 +67,39 @@ def freeze(workspace: Workspace, operation: StateOperation, reason: str, until: 
             diagnostics=_old_release_warnings(workspace, snapshot),
         )
 
-    return operate_after_import(workspace, operation, decide)
+    try:
+        return operate_after_import(workspace, replace(operation, wait_lease=None), decide)
+    except LeaseUnavailable as error:
+        occupied = error
+    holder = occupied.holder
+    store = state_of(workspace, name)
+    # A move would leave the freeze at the old location, and the first deployment has yet to write the record for it.
+    if holder.operation == "state-move" or store.read(cached=True).environment_record is None:
+        return operate_after_import(workspace, operation, decide)
+    report = operate_without_lease(workspace, store, operation, decide)
+    is_deploying = occupied.held and holder.operation == "reconcile"
+    return with_warning(report, running_deployment_warning(name, holder)) if is_deploying else report
 
 
 def unfreeze(workspace: Workspace, operation: StateOperation, reason: str) -> Report:
-    """End an environment's freeze, if it has one. Raises the errors of `operate_after_import`."""
+    """End an environment's freeze, if it has one.
+
+    Raises NYL-ENVIRONMENT-FROZEN if a new freeze arrives meanwhile, and the errors of `operate_after_import`.
+    """
     environment = environment_named(workspace, operation.environment)
+    first_read: Freeze | None = None
 
     def decide(snapshot: StateSnapshot, actor: Actor, _imported: Imported) -> StateChange:
+        nonlocal first_read
         record = snapshot.environment_record
         remaining = stops_after_unfreeze(environment, snapshot)
-        if record is None or snapshot.freeze_at(actor.at) is None:
+        current = snapshot.freeze_at(actor.at)
+        if record is None or current is None:
             return StateChange(details={"outcome": "not frozen"}, diagnostics=remaining)
+        # If another person freezes the environment during this command, `decide` is called again. Keep that freeze.
+        first_read = first_read or current
+        if current != first_read:
+            raise frozen_again_error(environment.name, current)
         return StateChange(
             DraftTransition(environment=replace(record, freeze=None), summary={"reason": reason} if reason else {}),
             headline_note="unfrozen",
