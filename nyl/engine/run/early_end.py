@@ -11,7 +11,7 @@ reports the cause with the next step:
 """
 
 import shlex
-from collections.abc import Iterable
+from collections.abc import Iterable, Set
 
 from msgspec import Struct
 
@@ -20,6 +20,7 @@ from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.sentences import CommandLine, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.execution.scheduling.agenda import RunOutcome
+from nyl.engine.model.results import Result
 from nyl.state.leasing.saved_runs import SavedCopy
 from nyl.state.leasing.session import Session
 
@@ -59,7 +60,9 @@ class EarlyEnd(Struct, frozen=True):
             return self.outcome.interruption
         if not self.outcome.dispatched:
             return cancelled_before_start_error(self.environment)
-        return _cancelled_error(self.environment, self.continuation or command("reconcile", self.environment))
+        continuation = self.continuation or command("reconcile", self.environment)
+        removed = {unit for unit, ended in self.outcome.ended.items() if ended.result is Result.REMOVED}
+        return _cancelled_error(self.environment, _without_removed_units(continuation, removed))
 
     @property
     def diagnostics(self) -> tuple[Diagnostic, ...]:
@@ -130,7 +133,7 @@ def cancelled_before_start_error(environment: str) -> NylError:
     """Return NYL-RUN-CANCELLED for a run that started no unit."""
     return NylError(
         Code.RUN_CANCELLED,
-        f"The run of {environment} was cancelled before it started a unit; it changed nothing.",
+        f"The run of {environment} was cancelled before it started a unit.",
         "run the command again",
         environment=environment,
     )
@@ -145,6 +148,15 @@ def state_edited_error(environment: str, continuation: CommandLine) -> NylError:
         Sentence("run ", continuation, " to continue"),
         environment=environment,
     )
+
+
+def _without_removed_units(continuation: CommandLine, removed: Set[str]) -> CommandLine:
+    """Omit the finished units from `nyl teardown --unit`, which rejects a unit that is no longer in the state."""
+    if continuation.name != "teardown" or not continuation.has("unit"):
+        return continuation
+    options = tuple((name, value) for name, value in continuation.options if name != "unit" or value not in removed)
+    remaining = replace(continuation, options=options)
+    return remaining if remaining.has("unit") else command("recover", continuation.environment)
 
 
 def _cancelled_error(environment: str, continuation: CommandLine) -> NylError:

@@ -336,8 +336,6 @@ class _Acquisition:
 
     def _report_wait(self, assessment: LeaseAssessment) -> None:
         if assessment.holder is not None:
-            holder = assessment.holder
             environment = self._access.refs.environment
             end = f"to release {environment}" if assessment.status is LeaseAvailability.HELD else "to be imported"
-            who = f"run {holder.run} ({holder.operation}) by {holder.runner}"
-            self._access.on_wait(f"waiting for {who} of {environment} {end}")
+            self._access.on_wait(f"waiting for {assessment.holder} of {environment} {end}")

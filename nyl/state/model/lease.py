@@ -49,6 +49,9 @@ class Holder(Struct, frozen=True):
     runner: str
     deadline: Instant
 
+    def __str__(self) -> str:
+        return f"run {self.run} ({self.operation}) by {self.runner}"
+
 
 class LeaseAssessment(Struct, frozen=True):
     """An environment's lease status, and the run refs that the next holder must deal with."""
@@ -140,6 +143,12 @@ def dead_runs(lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> 
     broken = {break_.run for break_ in breaks_of(lease)}
     ended = broken | recorded_runs(lease, _commits(runs))
     return frozenset(run for run, ref in runs.items() if run in ended or not is_live(ref.record, now))
+
+
+def live_run(lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> Holder | None:
+    """Return the run that may still be executing units, if any. A command such as `nyl hold` has no run ref."""
+    live = runs.keys() - dead_runs(lease, runs, now)
+    return holder_of(runs[max(live)].record) if live else None
 
 
 def is_live(run: RunRecord, now: Instant) -> bool:

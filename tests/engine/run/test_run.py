@@ -53,7 +53,7 @@ def test_a_cancelled_run_reports_it() -> None:
     assert [diagnostic.code for diagnostic in end().diagnostics] == [Code.RUN_CANCELLED]
 
 
-@pytest.mark.parametrize(("dispatched", "claim"), [([], "it changed nothing"), (["database"], "kept on its run ref")])
+@pytest.mark.parametrize(("dispatched", "claim"), [([], "before it started"), (["database"], "kept on its run ref")])
 def test_a_cancelled_run_reports_whether_it_left_anything(dispatched: list[str], claim: str) -> None:
     (reported,) = end(dispatched=dispatched).diagnostics
     assert claim in reported.message

@@ -55,11 +55,12 @@ def die_at(world: World, *ran: str, breaks: bool = True) -> str:
     return run
 
 
-def die_in(world: World, point: str, *arguments: str) -> None:
+def die_in(world: World, point: str, *arguments: str, breaks: bool = True) -> None:
     """A call that is killed when it first passes a fault point, and whose lease is broken then."""
     fault = Faults(die_at=f"{point} #1")
     run_warm(arguments, cwd=world.project, environ=world.environ, exits=[KILLED], timeout=_SECONDS * 3, faults=fault)
-    world.nyl("lease", "break", "-e", "dev", "--reason", "runner was killed")
+    if breaks:
+        world.nyl("lease", "break", "-e", "dev", "--reason", "runner was killed")
 
 
 def live_run(world: World) -> str:

@@ -64,10 +64,11 @@ from nyl.engine.rules.rollbacks import choice as rules
 from nyl.engine.rules.rollbacks.advice import refusal, run_steps
 from nyl.engine.rules.rollbacks.choice import RollbackChoice, RollbackSpec, Situation
 from nyl.engine.rules.rollbacks.continuations import Continuation
+from nyl.engine.rules.rollbacks.early_ends import recorded_hold_warning, recorded_promotion_warning, warn_if_ended_early
 from nyl.engine.rules.rollbacks.planned_rollbacks import check_effect, remaining_promotion
 from nyl.engine.rules.rollbacks.unrestored_values import removed_path_error
 from nyl.git.config import Identity
-from nyl.state.model.lease import dead_runs
+from nyl.state.model.lease import live_run
 
 _PROMOTION_REFUSALS = (Code.PROMOTE_NO_EVIDENCE, Code.PROMOTE_ROLLBACK)
 _ABBREVIATED_ID = re.compile("[0-9a-f]{12}")
@@ -152,15 +153,23 @@ def apply_rollback(
     """Promote if necessary, and reconcile, unless the environment has changed since the plan."""
     continuation = Continuation(request.continuing(rollback.revision))
     _rewrite_emitted_warnings(workspace, continuation)
+    # The hold or the promotion stays if the reconcile ends early, for example after Ctrl-C.
+    unfinished: Diagnostic | None = None
     try:
-        if rollback.restoration is not None:
+        if restoration := rollback.restoration:
             rollback = hold_units(_reopened(workspace), rollback, request.reason or ROLLBACK_REASON, request.author)
-        report = _promote(workspace, rollback, request, lookup)
-        if report.exit is Exit.OK:
+            errors = tuple[Diagnostic, ...]()
+            if not rollback.is_repeat:
+                unfinished = recorded_hold_warning(restoration.units, continuation.line)
+        else:
+            errors, unfinished = _promote(workspace, rollback, request, lookup)
+        if errors:
+            report = Report(ReportKind.RECONCILE, (EnvironmentReport(rollback.environment, diagnostics=errors),))
+        else:
             report = reconcile(workspace, _reconcile_request(rollback, request), lookup)
     except NylError as error:
         report = Report(ReportKind.RECONCILE, (EnvironmentReport.failed(rollback.environment, error),))
-    return continuation.report(report)
+    return continuation.report(warn_if_ended_early(report, unfinished))
 
 
 def _resolve_range(workspace: Workspace, revision: str | None) -> tuple[str | None, str | None]:
@@ -194,7 +203,6 @@ def _situation(invocation: Invocation, name: str) -> Situation:
     records = with_renamed_path(workspace.worktree, environment, snapshot.promotions)
     declared_promotions = {path: promotion for path, promotion in records.items() if path in paths}
     (current_status,) = status(workspace, StatusRequest(Selection((name,)))).environments
-    live_runs = snapshot.runs.keys() - dead_runs(snapshot.lease, snapshot.runs, now)
     return Situation(
         environment,
         read_source_position(workspace, environment, snapshot),
@@ -204,7 +212,7 @@ def _situation(invocation: Invocation, name: str) -> Situation:
         sequence=snapshot.promotion_sequence,
         applied_sequence=applied_sequence or 0,
         incident=current_status.incident,  # the failed deployment or unfinished rollback, if any
-        is_running=bool(live_runs),
+        running=live_run(snapshot.lease, snapshot.runs, now),
         interrupted=frozenset(run.source_commit for run in interrupted_reconciles(snapshot, now)),
     )
 
@@ -290,12 +298,15 @@ def _with_refusal(report: Report, error: NylError, request: RollbackRequest) -> 
 
 def _promote(
     workspace: Workspace, rollback: RollbackSpec, request: RollbackRequest, lookup: ApproverLookup | None
-) -> Report:
-    """Check that no other version has arrived, and promote if necessary. Report only the promotion's errors."""
+) -> tuple[tuple[Diagnostic, ...], Diagnostic | None]:
+    """Check that no other version has arrived, and promote if necessary.
+
+    Return the promotion's errors and, if it was recorded, the warning for a rollback that ends early.
+    """
     promotion_workspace = _reopened(workspace)
     promotion = promotion_to_record(promotion_workspace, rollback)
     if promotion is None:
-        return Report(ReportKind.RECONCILE)
+        return (), None
     promoting = PromoteRequest(
         promotion.path,
         promotion.revision,
@@ -306,9 +317,14 @@ def _promote(
         author=request.author,
         ignores_freeze=True,
     )
-    problems = promote(promotion_workspace, promoting, lookup).all_diagnostics
-    errors = tuple(each for each in problems if each.severity is Severity.ERROR)
-    return Report(ReportKind.RECONCILE, (EnvironmentReport(rollback.environment, diagnostics=errors),))
+    report = promote(promotion_workspace, promoting, lookup)
+    errors = tuple(each for each in report.all_diagnostics if each.severity is Severity.ERROR)
+    (section,) = report.environments
+    if not section.written:
+        return errors, None
+    previous = section.details["previous"]  # the record that the rollback has replaced, as JSON
+    replaced = previous["from"]["desiredCommit"] if previous else None
+    return errors, recorded_promotion_warning(rollback, replaced, request.continuing(rollback.revision))
 
 
 def _reopened(workspace: Workspace) -> Workspace:

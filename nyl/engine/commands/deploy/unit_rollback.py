@@ -44,7 +44,7 @@ from nyl.git.config import Identity
 from nyl.git.worktree.snapshots import is_snapshot_ref
 from nyl.project.units import is_forward_only
 from nyl.state.model.documents import DesiredUnit, Hold, LifecycleState
-from nyl.state.model.lease import dead_runs
+from nyl.state.model.lease import live_run
 from nyl.state.model.snapshot import StateSnapshot
 
 
@@ -58,8 +58,8 @@ def choose_units(
     store.check_project(snapshot)
     now = invocation.workspace.clock.now()
     record = snapshot.environment_record
-    is_running = bool(snapshot.runs.keys() - dead_runs(snapshot.lease, snapshot.runs, now))
-    commit = deployed_commit(environment, record.source_commit if record else None, is_running=is_running)
+    running = live_run(snapshot.lease, snapshot.runs, now)
+    commit = deployed_commit(environment, record.source_commit if record else None, running)
     deployed = {unit: _recorded_document(snapshot, unit) for unit in named_units(name, units)}
     history = open_history(invocation, environment, snapshot)
     situation = UnitSituation(name, deployed, snapshot.observed, partial(_versions, history, deployed))

@@ -47,6 +47,8 @@ from nyl.engine.rules.advice.repeat_commands import continuing_command, finish_r
 from nyl.engine.rules.executions.drift import outdated_observations
 from nyl.engine.rules.executions.holds import DeclaredKinds
 from nyl.engine.rules.keys.equivalent_keys import without_sensitive_values
+from nyl.engine.rules.recovery.dead_run_entries import sort_runs
+from nyl.engine.rules.recovery.steps import teardown_of_all_by
 from nyl.engine.rules.removal.lifecycle import is_in_progress
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.engine.rules.runs.ledger_changes import imported_hotfix_units, with_renames
@@ -288,11 +290,14 @@ def _report(decided: _DecidedImport, landed: Landed) -> Report:
     # The suggested commands depend on the environment's record, which the import may have changed.
     newest_record = decided.transition.environment or snapshot.environment_record
     with_newest_record = replace(snapshot, environment_record=newest_record)
+    last_run = takeover.runs[sort_runs(takeover.runs)[-1]] if takeover.runs else None
+    teardown_of_all = teardown_of_all_by(last_run) if last_run else None
     section = replace(
         build_section(snapshot.environment, snapshot, landed),
         source=decided.transition.trailers[SOURCE_COMMIT],
         diagnostics=tuple(takeover.warnings),
-        continuation=continuing_command(with_newest_record),
+        continuation=teardown_of_all or continuing_command(with_newest_record),
+        has_imported_other_command=last_run is not None and last_run.record.operation != "reconcile",
         started_rollback=finish_rollback_command(with_newest_record),
     )
     return Report(ReportKind.OPERATION, (section,), operation=OPERATION, details={**new_commits, **import_details})

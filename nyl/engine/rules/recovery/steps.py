@@ -13,7 +13,7 @@ from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.rules.removal.lifecycle import is_decommissioned, is_interrupted
 from nyl.state.model.documents import Condition
-from nyl.state.model.snapshot import StateSnapshot
+from nyl.state.model.snapshot import RunRef, StateSnapshot
 from nyl.units.outcomes import FailureCategory
 
 
@@ -35,6 +35,13 @@ def interrupted_teardown_of_all(snapshot: StateSnapshot, units: Iterable[str]) -
     documents = (snapshot.desired[unit] for unit in units)
     if any(is_interrupted(document) and is_decommissioned(document) for document in documents):
         return command("teardown", snapshot.environment, all=True)
+    return None
+
+
+def teardown_of_all_by(run: RunRef) -> CommandLine | None:
+    """Return `nyl teardown --all` if a dead run's start records show that it was that command, or None."""
+    if run.record.operation == "teardown" and any(map(is_decommissioned, run.desired.values())):
+        return command("teardown", run.record.environment, all=True)
     return None
 
 

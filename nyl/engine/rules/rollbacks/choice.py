@@ -57,7 +57,9 @@ from nyl.engine.rules.rollbacks.history import (
 from nyl.engine.rules.rollbacks.pauses import Ancestry, SourcePosition
 from nyl.engine.rules.rollbacks.rollbacks import restoring_steps
 from nyl.project.resources import Environment
+from nyl.state.model.lease import Holder
 from nyl.state.model.promotions import PromotionRecord
+from nyl.state.storage.errors import held_lease_fix
 
 
 class Situation(Struct, frozen=True):
@@ -80,7 +82,8 @@ class Situation(Struct, frozen=True):
     If v2 failed after v1 was deployed, `attempted` is v2, `last_complete` is the deployment of v1, and `rollback` has
     the commands that restore v1.
     """
-    is_running: bool = False
+    running: Holder | None = None
+    """The run that has the lease, which may have been killed."""
     interrupted: frozenset[str] = frozenset()
     """The commits of the dead runs whose results are not imported yet."""
 
@@ -210,18 +213,18 @@ def replaced_values(used: PromotionRecord, current: PromotionRecord) -> set[str]
 
 
 def _deployed_commit(situation: Situation) -> str:
-    return deployed_commit(situation.environment, situation.position.commit, is_running=situation.is_running)
+    return deployed_commit(situation.environment, situation.position.commit, situation.running)
 
 
-def deployed_commit(environment: Environment, commit: str | None, *, is_running: bool) -> str:
+def deployed_commit(environment: Environment, commit: str | None, running: Holder | None) -> str:
     """Return the deployed `commit`, or refuse if the environment cannot be rolled back at all."""
     name = environment.name
     if environment.is_preview:
         raise refusal(name, "it is a preview", "revert the change on its branch, and deploy the preview again")
     # Do not wait for the other run. It may deploy the fix, which the rollback would then undo.
-    if is_running:
-        fix = Sentence("wait for it or cancel it, then check ", command("status", name))
-        raise refusal(name, "a run is in progress", fix)
+    if running is not None:
+        why = f"{running} is in progress and may deploy the fix. Its lease lasts until {running.deadline.iso_seconds()}"
+        raise refusal(name, why, held_lease_fix(name, running, can_wait=False))
     if commit is None:
         raise refusal(name, "it has never been deployed", "check the environment's name")
     return commit

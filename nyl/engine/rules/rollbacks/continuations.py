@@ -16,6 +16,7 @@ from nyl.engine.model.results import EnvironmentReport, Incident, Report, UnitRe
 from nyl.engine.rules.advice.next_steps import ROLLBACK_REASON
 from nyl.engine.rules.advice.repeat_commands import rollback_range
 from nyl.engine.rules.rollbacks.pause_messages import RERUN_JOBS
+from nyl.state.storage.errors import WAIT_LEASE_ADVICE
 
 _PERMISSIONS = frozenset({"approve", "allow-teardown", "allow-teardown-of", "allow-dependents", "allow-incomplete"})
 _OTHER_WORK = ("reapply", "teardown", "preview", "explain", "end-rollback")
@@ -111,6 +112,7 @@ class Continuation(Struct, frozen=True):
         restored, _, _ = revision.partition("..")
         restart = Sentence("run ", self._with_revision(restored))
         text = map_parts(text, lambda part: restart if part == RERUN_JOBS else part)
+        text = map_parts(text, lambda part: "" if part == WAIT_LEASE_ADVICE else part)
         return map_commands(text, self.command)
 
 

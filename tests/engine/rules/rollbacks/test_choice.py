@@ -17,6 +17,7 @@ from nyl.engine.rules.rollbacks.pauses import Move, SourcePosition, override_aft
 from nyl.engine.rules.rollbacks.planned_rollbacks import check_effect, remaining_promotion
 from nyl.engine.rules.rollbacks.rollbacks import RollbackTarget, with_rollback
 from nyl.project.resources import EnvironmentSource
+from nyl.state.model.lease import Holder
 from tests.engine.promotion.records import promoted
 from tests.engine.rules.tables import table
 
@@ -275,9 +276,16 @@ def test_a_range_may_end_at_a_commit_that_failed_before_it_was_recorded():
     assert chosen("p>v1 v1 p>v2 v2:failed p>v3", "v1..v3", incident=Incident("v3")) == "p<v1 v1"
 
 
-@pytest.mark.parametrize(("fact", "why"), [("is_preview", "a preview"), ("is_running", "in progress")])
-def test_a_preview_and_a_running_environment_are_refused_even_with_a_revision(fact, why):
-    assert why in refused("v1 v2", "v1", **{fact: True}).message
+def test_a_preview_is_refused_even_with_a_revision():
+    assert "a preview" in refused("v1 v2", "v1", is_preview=True).message
+
+
+def test_a_running_environment_is_refused_with_the_run_and_the_way_to_break_its_lease():
+    refusal = refused("v1 v2", "v1", running=Holder("01a2", "reconcile", "ci", Instant(0)))
+    assert "run 01a2 (reconcile) by ci is in progress" in refusal.message
+    assert "until 1970-01-01T00:00:00Z" in refusal.message
+    assert refusal.fix.endswith("if its runner is gone: `nyl lease break -e prod --run 01a2 --reason <text>`")
+    assert "--wait-lease" not in refusal.fix
 
 
 def test_a_failure_uses_the_choice_of_status():
