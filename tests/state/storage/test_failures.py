@@ -389,7 +389,7 @@ def test_state_that_a_person_edited_is_decided_again(world: World, alice: Runner
     world.edit(LOCATION.observed_ref, "observed/units/database.yaml", None)
     with pytest.raises(StateMoved) as caught:
         session.commit(transition(session, "database"))
-    assert caught.value.paths == ("desired/units/database.yaml",)
+    assert caught.value.paths == ("desired/units/database.yaml", "observed/units/database.yaml")
     assert not session.snapshot.desired
     session.commit(transition(session, "database"))
     session.release()
