@@ -3,9 +3,9 @@
 For example, `cause_traits(Cause.UNSEEN).is_unreviewed` is true, so the advised command replaces the run's --shown with
 --unit. Every `Cause` has a row in `CAUSES`, so that a new cause requires a decision on each trait.
 
-A freeze, a pause and an unmerged hotfix stop a whole run before any unit starts. They are therefore errors with a
-`Code`, and have no row. `PauseChange.check` in `run/pauses.py` raises them in their order of precedence,
-and `PauseChange.stops_release` says whether any of them applies.
+A freeze, a pause, an earlier stage's rollback and an unmerged hotfix stop a whole run before any unit starts. They are
+therefore errors with a `Code`, and have no row. `PauseChange.check` in `run/pauses.py` raises them in their order of
+precedence, and `PauseChange.stops_release` says whether any of them applies.
 """
 
 from collections.abc import Mapping
@@ -86,7 +86,7 @@ CAUSES: Mapping[Cause, CauseTraits] = {
     Cause.INCOMPLETE_TEARDOWN: CauseTraits(),
 }
 
-STOPPED_ENVIRONMENT_CODES = frozenset({Code.ENVIRONMENT_FROZEN, Code.ENVIRONMENT_PAUSED})
+STOPPED_ENVIRONMENT_CODES = frozenset({Code.ENVIRONMENT_FROZEN, Code.ENVIRONMENT_PAUSED, Code.STAGE_ROLLED_BACK})
 """The codes that say that a person has stopped an environment's deployments, with a freeze or a rollback.
 
 A comment shows them as alerts, and the status page shows their messages in full.

@@ -46,6 +46,16 @@ def interrupted_reconciles(snapshot: StateSnapshot, now: Instant) -> list[RunRec
     return [ref.record for ref in reconciles if _is_newer_than_state(ref, snapshot)]
 
 
+def running_reconciles(snapshot: StateSnapshot, now: Instant) -> list[RunRecord]:
+    """Return the reconciles that are in progress, and have started a unit."""
+    dead = importable_runs(snapshot, now)
+    started = (ref for run, ref in snapshot.runs.items() if run not in dead and needs_import(ref))
+    # A run's ref can outlast its transition commit, but the state that it read is then outdated.
+    return [
+        ref.record for ref in started if ref.record.operation == "reconcile" and _is_newer_than_state(ref, snapshot)
+    ]
+
+
 def _is_newer_than_state(ref: RunRef, snapshot: StateSnapshot) -> bool:
     record = ref.record
     if record.read_observed == snapshot.observed_commit:  # No results were recorded since the run read the state.

@@ -1,5 +1,6 @@
 """Read an environment's deployed commit and pause, and the ancestry that pauses and repairs depend on."""
 
+from collections.abc import Iterable
 from contextlib import suppress
 from functools import cache, partial
 
@@ -8,11 +9,12 @@ from msgspec import Struct
 from nyl.core.diagnostics import NylError
 from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.workspace import Workspace
-from nyl.engine.resolution.dead_runs import interrupted_reconciles
+from nyl.engine.resolution.dead_runs import interrupted_reconciles, running_reconciles
 from nyl.engine.rules.rollbacks.cautions import DeployedVersion
 from nyl.engine.rules.rollbacks.pauses import Move, SourcePosition, override_after
 from nyl.git.history import is_known_ancestor, precedes
 from nyl.project.resources import Environment, EnvironmentSource
+from nyl.state.model.coordination import RunRecord
 from nyl.state.model.promotions import PromotionRecord
 from nyl.state.model.snapshot import StateSnapshot
 
@@ -49,13 +51,26 @@ class SourceAncestry(Struct, frozen=True):
 
 def read_source_position(workspace: Workspace, environment: Environment, snapshot: StateSnapshot) -> SourcePosition:
     """Return the recorded position, advanced by any interrupted runs, such as a cancelled rollback."""
+    return _position_after(interrupted_reconciles(snapshot, workspace.clock.now()), workspace, environment, snapshot)
+
+
+def read_latest_position(workspace: Workspace, environment: Environment, snapshot: StateSnapshot) -> SourcePosition:
+    """Like `read_source_position`, but also count a run that is in progress, such as a rollback that takes an hour."""
+    now = workspace.clock.now()
+    runs = (*interrupted_reconciles(snapshot, now), *running_reconciles(snapshot, now))
+    return _position_after(runs, workspace, environment, snapshot)
+
+
+def _position_after(
+    runs: Iterable[RunRecord], workspace: Workspace, environment: Environment, snapshot: StateSnapshot
+) -> SourcePosition:
     # A preview's commit is always chosen, and no merge deploys it.
     if environment.is_preview:
         return SourcePosition()
     record = snapshot.environment_record
     position = SourcePosition(record.source_commit if record else None, snapshot.override)
     ancestry = SourceAncestry(workspace, environment.source)
-    for run in interrupted_reconciles(snapshot, workspace.clock.now()):
+    for run in runs:
         move = Move(
             run.source_commit,
             run.run,

@@ -76,10 +76,8 @@ def needs_environment_record(finished: FinishedRun, transition: Transition, reco
     # The Git host may prune the commit of a squashed hotfix, and the next release could then not be compared with it.
     if finished.pausing.has_absorbed_hotfix:
         return True
-    # A rollback that changed nothing starts no pause, unless its scripts wait for a person to approve their version.
     commits_anyway = not transition.empty
-    has_waiting_scripts = any(row.cause is Cause.OLDER_SCRIPT for row in finished.shown)
-    if (commits_anyway or has_waiting_scripts) and finished.pausing.pause != snapshot.pause:
+    if (commits_anyway or _is_waiting_rollback(finished)) and finished.pausing.pause != snapshot.pause:
         return True
     # An earlier run, for example with --unit, deployed part of a hotfix, and this run has deployed the rest. A later
     # drift repair uses the hotfix's commit only if the record shows that it is complete.
@@ -90,6 +88,13 @@ def needs_environment_record(finished: FinishedRun, transition: Transition, reco
         return True
     # Otherwise, store it only if a field that promotions read has changed, such as the source commit or `settled`.
     return needs_write(snapshot.environment_record, record, settles=_may_settle(finished), writes=commits_anyway)
+
+
+def _is_waiting_rollback(finished: FinishedRun) -> bool:
+    """Return whether a run is a rollback with work, which starts a pause even if every unit waits at a deletion."""
+    # A terminal asks about such a plan next, and the person may decline the whole rollback.
+    awaits_answer = any(row.cause is Cause.UNCONFIRMED for row in finished.shown)
+    return finished.pausing.is_rollback and finished.pausing.has_work and not awaits_answer
 
 
 def promotion_sequence(finished: FinishedRun) -> int | None:

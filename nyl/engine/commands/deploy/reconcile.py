@@ -2,7 +2,7 @@
 
 `reconcile` first checks the unit names in its options for all environments, so that a typo changes nothing.
 `_Reconciler` then creates a `ReconcileRun` for each environment in turn, and calls its `report`, which performs the
-run. A unit that fails can block its consumers in the later environments.
+run. A unit that fails can block its consumers in the later environments, and its stage stops the later stages.
 
 With several environments, two shortcuts save round trips. Suppose that `network`, `dev` and `prod` are selected:
 
@@ -36,12 +36,14 @@ from nyl.engine.resolution.producers import UpstreamOutcome
 from nyl.engine.rules.plans.approvals import COPIED_DIGESTS, approvals_by_environment
 from nyl.engine.rules.plans.approvers import ApproverLookup
 from nyl.engine.rules.plans.permissions import SeenPlan, SeenPlans
+from nyl.engine.rules.promotions.stages import reconcile_order
 from nyl.engine.rules.rollbacks.pause_messages import PausedRun
 from nyl.engine.run.early_end import cancelled_before_start_error
 from nyl.engine.run.transaction import LeaseHook
 from nyl.git.config import Identity
 from nyl.state.leasing.grants import Handover, LeasePush
 lazy from nyl.engine.commands.deploy.hold_exits import with_rollback_holds
+lazy from nyl.engine.commands.deploy.unfinished_stages import unfinished_stage
 lazy from nyl.engine.run.unit_options import unit_option_errors
 
 _NON_BLOCKING = frozenset(
@@ -58,7 +60,7 @@ def reconcile(
     *,
     seen_losses: SeenPlans | None = None,
 ) -> Report:
-    """Run every selected environment, even after one fails, and return a combined report.
+    """Run the selected environments in the order of their stages, and return a combined report.
 
     Errors that concern the whole invocation, such as NYL-COMMIT-IDENTITY-MISSING and NYL-APPROVAL-INVALID, are raised
     before the first run.
@@ -71,6 +73,7 @@ def reconcile(
     # second check follows, the first can guess a shallow clone's default branch instead of asking the remote.
     workspace.watched_refs.confirms_sources = True
     invocation = open_invocation(workspace, request.selection, request.source, identity, request.concurrency)
+    invocation.order = reconcile_order(workspace.worktree, invocation.producers)
     options = _environment_options(invocation, request, identity, lookup, seen_losses)
     with closing(invocation.sources), invocation.open_slots():
         reports = _option_errors(invocation, request, options)
@@ -156,7 +159,7 @@ def _option_errors(
 
 
 class _Reconciler:
-    """Runs the environments of one invocation in sequence, producers first.
+    """Runs the environments of one invocation in sequence, earlier stages and producers first.
 
     The runs overlap slightly. For `network` followed by `dev`:
 
@@ -181,6 +184,8 @@ class _Reconciler:
         """Environment -> its units that block their consumers. All runs share this dictionary, and see its updates."""
         self._completed: dict[str, EnvironmentReport] = {}
         """The reports of the runs that recorded their results."""
+        self._stage_reports: dict[str, EnvironmentReport] = {}
+        """The reports of the first pass, including errors. They decide whether a later stage may start."""
         self._running: reconcile_run.ReconcileRun | None = None
         """The run in progress, whose results `_prepare_next_run` reads."""
         self._next_run: reconcile_run.ReconcileRun | NylError | None = None
@@ -191,6 +196,7 @@ class _Reconciler:
         order = self._invocation.order
         if len(order) == 1:
             return (self.run(order[0], request),)
+        workspace = self._invocation.workspace
         reports = {}
         # `first_pass` removes --allow-dependents, which would tear down a producer before its consumers have run.
         first_request = first_pass(request)
@@ -200,6 +206,8 @@ class _Reconciler:
                 if following:
                     self._handover.prepare_next = partial(self._prepare_next_run, name, following, first_request)
                 reports[name] = self.run(name, first_request)
+                if following:
+                    self._stage_reports[name] = _with_rollback_holds(workspace, request, reports[name])
         finally:
             # A lease that was taken for a run that never started would block others until it expires.
             self._handover.withdraw()
@@ -246,7 +254,8 @@ class _Reconciler:
             return run, run.report()
         if run.idle_report is not None:
             return run, run.idle_report
-        return run, run.report(self._states_to_fetch_along(name))
+        stage = unfinished_stage(self._invocation, name, self._stage_reports)
+        return run, run.report(self._states_to_fetch_along(name), stage)
 
     def _prepare(self, name: str, request: ReconcileRequest) -> reconcile_run.ReconcileRun:
         prepared = self._invocation.prepare(name)

@@ -67,6 +67,7 @@ from nyl.engine.rules.plans.reviewed_plan import ReviewedPlan
 from nyl.engine.rules.plans.volumes import deploys_promoted_rollback
 from nyl.engine.rules.removal.teardown import TeardownPermissions, TeardownStatus
 from nyl.engine.rules.rollbacks.pause_messages import resumed_warning
+from nyl.engine.rules.rollbacks.stage_messages import unfinished_stage_error
 from nyl.engine.rules.runs.deployment import is_failed_deployment
 from nyl.engine.run.conclusion import Conclusion
 from nyl.engine.run.newer_tip import NewerTip, check_tip
@@ -182,6 +183,7 @@ class ReconcileRun(Run):
         self._preceding = preceding
         self._only = options.only
         self._options = options
+        self._unfinished_stage: str | None = None
         self._fingerprints: dict[tuple[str, str], str] = {}
         """Kept from `idle_report`, so that `report` does not run the fingerprint commands again."""
         self.verdicts: tuple[UnitReport, ...] = ()
@@ -189,11 +191,13 @@ class ReconcileRun(Run):
         self.readable: frozenset[str] = frozenset()
         """The units with a current receipt. They block no consumer in a later environment, whatever their results."""
 
-    def report(self, companions: Iterable[str] = ()) -> EnvironmentReport:
+    def report(self, companions: Iterable[str] = (), unfinished_stage: str | None = None) -> EnvironmentReport:
         """Do the work that needs no lease, then run the environment.
 
-        Each fetch of its state also reads the states of the environments in `companions`.
+        Each fetch of its state also reads the states of the environments in `companions`. After an
+        `unfinished_stage` of the same command, a run that has changes raises NYL-STAGE-UNFINISHED.
         """
+        self._unfinished_stage = unfinished_stage
         store = self._transaction.store
         self._batch_fetches(companions)
         if self._request.repeats:
@@ -448,13 +452,14 @@ class ReconcileRun(Run):
         review = self._stop_unwanted_work(work, newer_tip)
         approvals = self._match_approvals(work.resolver, work.removals, work.limits)
         work.resolver.approve(approvals.executions)
+        stop_warnings = (*pausing.freeze_warnings(self._prepared), *pausing.earlier.warnings)
         return _Work(
             work.resolver,
             work.removals,
             work.limits,
             work.own_inputs,
             work.rotations,
-            warnings=(*work.warnings, *tip_warnings, *approvals.warnings, *pausing.freeze_warnings(self._prepared)),
+            warnings=(*work.warnings, *tip_warnings, *approvals.warnings, *stop_warnings),
             teardown_agenda=self._teardown_agenda(work, executor, review, approvals.teardowns),
             pausing=pausing,
         )
@@ -490,7 +495,10 @@ class ReconcileRun(Run):
         """Return how the run changes the environment's pause. Raises NylError if it must stop instead."""
         prepared = self._prepared
         author = self._transaction.identity.name
-        change = pause_change(self._workspace, prepared, work.resolver, work.removals, work.limits, author)
+        states = self._invocation.states
+        change = pause_change(states, work.own_inputs, work.resolver, work.removals, work.limits, author)
+        if self._unfinished_stage is not None and change.changing:
+            raise unfinished_stage_error(self._name, self._unfinished_stage, _continuing_command(prepared, self._only))
         try:
             change.check(prepared, self._request)
         except NylError as error:
@@ -655,7 +663,7 @@ class ReconcileRun(Run):
         is_still_paused = pausing.pause is not None and pausing.needs_end_rollback(self._prepared)
         return replace(
             RunOptions.of(self._work.limits),
-            ends_rollback=request.ends_rollback and is_still_paused,
+            ends_rollback=request.ends_rollback and (is_still_paused or bool(pausing.earlier.stops)),
             dropped_hotfixes=request.dropped_hotfixes,
             freeze_reason=request.reason if pausing.meets_freeze else None,
         )

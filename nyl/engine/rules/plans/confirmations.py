@@ -78,8 +78,8 @@ def without_waiting_warnings(report: Report, question: Question) -> Report:
     other_unfinished = rows_by_address(report).keys() - finished_units(report) - question.plans.keys()
 
     def is_shown(diagnostic: Diagnostic) -> bool:
-        # The answer decides whether a pause remains.
-        if diagnostic.code is Code.ENVIRONMENT_PAUSED:
+        # The answer decides whether a pause remains, and whether the later stages follow.
+        if diagnostic.code in (Code.ENVIRONMENT_PAUSED, Code.STAGE_UNFINISHED):
             return False
         if (diagnostic.environment, diagnostic.unit) in other_unfinished:
             return False

@@ -113,13 +113,13 @@ def continues_override(before: SourcePosition, move: Move, ancestry: Ancestry, *
         return False
     if override.pause is not None:
         # A release branch is never merged. It ends the pause with a revert, or with changes that a person has allowed.
-        return not has_work and not _contains(move.commit, override.pause.removed_commit, ancestry)
+        return not has_work and not contains(move.commit, override.pause.removed_commit, ancestry)
     if not has_work:
         return True
     # A second commit on the hotfix's branch is a hotfix too, unless the last release came from a release branch.
     ordinary = override.ordinary_commit
     follows_branch = ordinary is not None and ancestry.is_merged(ordinary)
-    return follows_branch and _contains(move.commit, override.source_commit, ancestry)
+    return follows_branch and contains(move.commit, override.source_commit, ancestry)
 
 
 def returns_to_source(before: SourcePosition, move: Move, ancestry: Ancestry) -> bool:
@@ -151,13 +151,24 @@ def is_overtaken(commit: str, planned_against: str, deployed: str) -> bool:
 
 def is_rolled_back(commit: str, pause: Pause, ancestry: Ancestry) -> bool:
     """Return whether a commit has changes that a rollback removed. A hotfix of the restored commit has none."""
-    removed = pause.removed_commit
-    if commit == pause.restored_commit:
+    return has_removed_changes(commit, pause.removed_commit, pause.restored_commit, ancestry)
+
+
+def has_removed_changes(commit: str, removed: str, restored: str | None, ancestry: Ancestry) -> bool:
+    """Like `is_rolled_back`, for a rollback between two commits. If `restored` is unknown, any older commit counts."""
+    if commit == restored:
         return False
-    if _contains(commit, removed, ancestry):
+    if contains(commit, removed, ancestry):
         return True
+    if not ancestry.is_older(commit, removed):
+        return False
     # The commit is between the restored and the removed one.
-    return ancestry.is_older(commit, removed) and not ancestry.is_older(commit, pause.restored_commit)
+    return restored is None or not ancestry.is_older(commit, restored)
+
+
+def contains(commit: str, other: str, ancestry: Ancestry) -> bool:
+    """Return whether `commit` is `other`, or one of its descendants."""
+    return commit == other or ancestry.is_older(other, commit)
 
 
 def _partial_field(before: SourcePosition, move: Move) -> bool | None:
@@ -169,10 +180,6 @@ def _partial_field(before: SourcePosition, move: Move) -> bool | None:
     return move.is_partial
 
 
-def _contains(commit: str, other: str, ancestry: Ancestry) -> bool:
-    return commit == other or ancestry.is_older(other, commit)
-
-
 def _ends_pause(pause: Pause, move: Move, ancestry: Ancestry) -> bool:
     """Return whether a run ends a pause. After a rollback from v2 to v1, a complete deployment of v2 or v3 does."""
     removed = pause.removed_commit
@@ -180,7 +187,7 @@ def _ends_pause(pause: Pause, move: Move, ancestry: Ancestry) -> bool:
         return False
     if move.is_chosen:
         # With --source, an unmerged fix does not count, because the branch would still deploy the broken version.
-        supersedes_rollback = _contains(move.commit, removed, ancestry) and ancestry.is_merged(move.commit)
+        supersedes_rollback = contains(move.commit, removed, ancestry) and ancestry.is_merged(move.commit)
     elif move.is_pinned:  # `source.commit` or a promotion selects its commit on purpose, even an older one.
         supersedes_rollback = True
     else:

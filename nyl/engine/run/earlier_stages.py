@@ -1,0 +1,177 @@
+"""Find the rollbacks of earlier stages that stop a run, as `engine/rules/rollbacks/stage_rollbacks.py` describes.
+
+Suppose that `staging` was rolled back from v2, and that `prod` is about to deploy v2. Its state shows the pause. If
+`staging` has since deployed the fix v3, the job of v2 is late, and only the state's history shows the rollback.
+
+Only a run with changes reads these states.
+"""
+
+from collections.abc import Iterator, Set
+from functools import cached_property
+
+from msgspec import Struct
+
+from nyl.core.diagnostics import Diagnostic, NylError
+from nyl.engine.model.unit_graph import cycle_of
+from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.states.states import States
+from nyl.engine.resolution.positions import SourceAncestry, read_latest_position
+from nyl.engine.resolution.resolver import Resolver
+from nyl.engine.rules.promotions.stages import earlier_stages
+from nyl.engine.rules.rollbacks.pauses import contains
+from nyl.engine.rules.rollbacks.stage_messages import StageStop, unchecked_stage_warning
+from nyl.engine.rules.rollbacks.stage_rollbacks import (
+    LaterStage,
+    PausedStage,
+    StageRollback,
+    deployed_commits,
+    paused_stage,
+    rolled_back_units,
+    stops_stage,
+)
+from nyl.engine.rules.runs.ledger import Ledger
+from nyl.engine.run.own_inputs import OwnInputs
+from nyl.project.resources import Environment
+from nyl.state.model.commit_message import OPERATION
+from nyl.state.model.documents import Pause
+from nyl.state.model.paths import FileRole
+from nyl.state.model.snapshot import StateSnapshot
+from nyl.state.storage import codec
+from nyl.state.store import StateStore
+lazy from nyl.engine.prepare.environments.validation import environment_producers
+lazy from nyl.engine.prepare.states.timeline import RevisionReader, Timeline
+
+
+class EarlierStages(Struct, frozen=True):
+    """The effect of the earlier stages on a run."""
+
+    stops: tuple[StageStop, ...] = ()
+    warnings: tuple[Diagnostic, ...] = ()
+    """One for each stage that could not be checked."""
+
+
+def check_earlier_stages(
+    states: States, own: OwnInputs, resolver: Resolver, changing: Set[str], pause: Pause | None
+) -> EarlierStages:
+    """Return the rollbacks that stop a run. `changing` has its units with work, and `pause` is its own pause."""
+    prepared = own.prepared
+    outdated = {name for name in changing if not _repeats_execution(name, resolver)}
+    if not outdated or not _follows_branch(prepared):
+        return EarlierStages()
+    project = states.workspace.worktree
+    stages = earlier_stages(project, prepared.name, dict.fromkeys(project.declared, frozenset[str]()))
+    if not stages:
+        return EarlierStages()
+
+    check = _Check(states, own, resolver.ledger, outdated, pause)
+    stops: list[StageStop] = []
+    errors = {}
+    for name, state in states.read_all(project.declared[stage] for stage in stages).items():
+        if isinstance(state, NylError):
+            errors[name] = state
+            continue
+        try:
+            stops += check.stops_of(project.declared[name], *state)
+        except NylError as error:
+            errors[name] = error
+    warnings = tuple(unchecked_stage_warning(prepared.name, name, error) for name, error in errors.items())
+    return EarlierStages(_without_consumers(states.workspace, prepared.name, stops), warnings)
+
+
+class _Check(Struct, frozen=True, dict=True):
+    """Compares one run with the earlier stages."""
+
+    states: States
+    own: OwnInputs
+    ledger: Ledger
+    outdated: Set[str]
+    pause: Pause | None
+
+    @cached_property
+    def _run(self) -> LaterStage:
+        """The run's facts. Finding them may render a chart again, so an ordinary release skips that."""
+        edited = {name for name in self.outdated if _is_edited(name, self.own, self.ledger)}
+        return LaterStage(self.own.prepared.source.commit, edited, deployed_commits(self.ledger.snapshot), self.pause)
+
+    def stops_of(self, stage: Environment, store: StateStore, snapshot: StateSnapshot) -> list[StageStop]:
+        """Return the rollbacks of one stage that stop the run. Raises NylError if its history is unreadable."""
+        workspace = self.states.workspace
+        ancestry = SourceAncestry(workspace, stage.source)
+        position = read_latest_position(workspace, stage, snapshot)
+        current: list[StageRollback] = list(rolled_back_units(stage.name, snapshot.desired, snapshot.observed))
+        if position.pause is not None:
+            current.append(paused_stage(stage.name, position.pause, snapshot, ancestry))
+        if stops := [StageStop(each) for each in current if stops_stage(each, self._run, ancestry)]:
+            return stops
+        is_late = position.commit is not None and ancestry.is_older(self.own.prepared.source.commit, position.commit)
+        if not is_late:
+            return []
+        for rollback in _past_rollbacks(store, snapshot, self._run, ancestry):
+            if stops_stage(rollback, self._run, ancestry):
+                return [StageStop(rollback, newer_commit=position.commit)]
+        return []
+
+
+def _repeats_execution(name: str, resolver: Resolver) -> bool:
+    """Return whether a unit would run with the inputs of its receipt, as in a reapply, a repair or a rotation."""
+    resolution = resolver.resolutions.get(name)
+    receipt = resolver.ledger.receipt_of(name)
+    return resolution is not None and receipt is not None and resolution.key == receipt.execution_key
+
+
+def _follows_branch(prepared: PreparedEnvironment) -> bool:
+    """Return whether a merge has selected the commit. A person has chosen any other, or a promotion has checked it."""
+    source = prepared.source
+    declared = prepared.environment.source
+    is_chosen = source.override or source.snapshot or source.restoration
+    return not (is_chosen or declared.commit or declared.promotion_path)
+
+
+def _is_edited(name: str, own: OwnInputs, ledger: Ledger) -> bool:
+    """Return whether the commit changes a unit. A producer's new output does not count."""
+    unit = own.prepared.units.get(name)
+    if unit is None:
+        return True
+    if own.has_fingerprint(unit):  # A publication, for example, can read any file.
+        return not own.is_deployed(name, ledger)
+    has_changed_reads = bool(own.reads.changed(name, ledger.receipt_of(name)))
+    return has_changed_reads or own.version(name) != own.deployed_version(name, ledger)
+
+
+def _past_rollbacks(
+    store: StateStore, snapshot: StateSnapshot, run: LaterStage, ancestry: SourceAncestry
+) -> Iterator[StageRollback]:
+    """Yield a stage's past rollbacks, back to its last ordinary deployment of the run's commit or an ancestor.
+
+    A person had ended any earlier rollback by then, so the run's commit has its fix.
+    """
+    stage = snapshot.environment
+    reader = RevisionReader(store.access)
+    timeline = Timeline(store.access, snapshot.desired_commit, FileRole.DESIRED)
+    for revision in timeline:
+        record = reader.read(codec.ENVIRONMENT_RECORD, revision, revision.paths.environment)
+        if record is None:
+            return
+        operation = revision.trailers.get(OPERATION)
+        if operation == "resume" and (held := timeline.parent(revision)):
+            documents = reader.read_many(codec.DESIRED_UNIT, reader.files(held, run.edited)[FileRole.DESIRED])
+            yield from rolled_back_units(stage, documents, observed={})
+        if record.override and record.override.pause:
+            yield PausedStage(stage, record.override.pause)
+        elif operation == "reconcile" and contains(run.commit, record.source_commit, ancestry):
+            return
+
+
+def _without_consumers(workspace: Workspace, environment: str, stops: list[StageStop]) -> tuple[StageStop, ...]:
+    """Omit the stages that are in fact deployed later, because they read from the environment.
+
+    If `dev` reads from `network`, its fix may need a change there. This renders every environment, so it comes last.
+    """
+    if not stops:
+        return ()
+    producers = environment_producers(workspace)
+    if cycle_of(producers):
+        return tuple(stops)
+    earlier = earlier_stages(workspace.worktree, environment, producers)
+    return tuple(stop for stop in stops if stop.rollback.stage in earlier)

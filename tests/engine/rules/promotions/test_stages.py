@@ -1,0 +1,37 @@
+"""The order in which one reconcile deploys environments, and the stages that precede each."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from nyl.engine.rules.promotions.stages import earlier_stages, reconcile_order
+from nyl.project.github_settings import GitHubSettings
+from tests.engine.builders import environment
+
+
+def project(names, **settings):
+    environments = {name: environment(name) for name in names}
+    return SimpleNamespace(environments=environments, config=SimpleNamespace(github=GitHubSettings(**settings)))
+
+
+@pytest.mark.parametrize(
+    ("order", "reads", "settings"),
+    [
+        ("dev staging production", {}, {}),
+        ("stg live prd", {}, {}),
+        ("prd stg", {}, {"stages": ("prd", "*")}),
+        ("prd stg", {}, {"stages": ("dev", "*")}),
+        ("network dev alpha prod", {"dev": {"network"}}, {}),
+        ("staging prod dev", {"dev": {"prod"}}, {}),
+        ("dev prod", {"dev": {"unselected"}}, {}),
+    ],
+)
+def test_stages_are_deployed_in_order_and_each_environment_after_its_producers(order, reads, settings):
+    producers = {name: reads.get(name, set()) for name in sorted(order.split())}
+    assert reconcile_order(project(producers, **settings), producers) == tuple(order.split())
+
+
+def test_only_the_earlier_lines_of_the_same_pipeline_precede_an_environment():
+    producers = {"dev": set(), "bank-dev": set(), "prod-net": set(), "prod-app": {"prod-net"}}
+    teams = project(producers, pipelines={"bank": "bank-*", "shop": "*"})
+    assert earlier_stages(teams, "prod-app", producers) == ["dev"]
