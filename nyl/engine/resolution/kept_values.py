@@ -1,8 +1,8 @@
 """Warn if a commit that is deployed with --source has changes that only a promotion can deliver.
 
 Suppose that dev builds an image, and prod receives its digest through a promotion. A hotfix to the image's files
-changes none of prod's units, so `nyl reconcile -e prod --source hotfix` succeeds and *keeps* the broken image. So does
---source with the previous release.
+changes none of prod's units, so `nyl reconcile -e prod --source hotfix` *keeps* the broken image. So does --source with
+the previous release. Both get a warning, and the hotfix also exits 2, because its own change is not deployed.
 
 `kept_value_warnings` follows each promoted value that prod reads back to the units that produce it, through any
 number of stages. It then compares those units at the source commit and at the promoted one. This reads only the two
@@ -16,45 +16,49 @@ from contextlib import suppress
 from functools import cache, partial
 from typing import Any
 
+from msgspec import Struct
+
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
+from nyl.core.exits import Exit
 from nyl.core.pointers import get, lies_in
 from nyl.core.sentences import REASON, Clauses, Phrase, Sentence, command
+from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.references import read_promotion_references, read_references
+from nyl.engine.model.results import EnvironmentReport
 from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.prepare.environments.promotions import source_path, upstream_environments
 from nyl.engine.prepare.history.unit_versions import UnitVersions
 from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.resolution.positions import SourceAncestry
+from nyl.git.merges import fetch_merge_base
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, PromotionPath, ValueSelector
 from nyl.project.units import RenderedUnit
 from nyl.state.model.snapshot import StateSnapshot
 
 
+class _KeptValues(Struct, frozen=True):
+    """The `names` of the values that an environment reads from the last of `paths`, which has `promoted` a commit."""
+
+    names: set[str]
+    paths: Sequence[PromotionPath]
+    promoted: str
+
+
 def kept_value_warnings(
     workspace: Workspace, prepared: PreparedEnvironment, snapshot: StateSnapshot
 ) -> tuple[Diagnostic, ...]:
     """Return NYL-PROMOTION-KEPT if the source commit would produce other values than the promoted ones."""
-    if not snapshot.promotions:
+    kept = _kept_values(prepared, snapshot)
+    if kept is None:
         return ()
     name = prepared.name
     commit = prepared.source.commit
-    # The units refer to the paths of their own commit, which may since have been renamed.
-    project = prepared.rendered.project
-    paths = _paths_to(project, project.environments[name])
-    record = snapshot.promotions.get(paths[-1].name) if paths else None
-    if record is None or record.source_commit == commit:
-        return ()
-    references = (reference for unit in prepared.units.values() for reference in unit.promotions)
-    values = {reference.value for reference in references if reference.path == record.path} & record.values.keys()
-    if not values:
-        return ()
-
-    promoted = record.source_commit
-    changes = _changes_by_value(workspace, prepared, paths, promoted, values)
+    values, promoted = kept.names, kept.promoted
+    changes = _changes_by_value(workspace, prepared, kept, promoted)
     if changes is None:
         consequence = f"That commit is unavailable, so nyl cannot check whether commit {commit[:12]} changes the build."
     elif changes:
@@ -68,6 +72,51 @@ def kept_value_warnings(
     return (Diagnostic(Code.PROMOTION_KEPT, message, _fix(workspace, prepared, promoted), Severity.WARNING, name),)
 
 
+def with_unpromoted_builds(
+    report: EnvironmentReport, workspace: Workspace, prepared: PreparedEnvironment, snapshot: StateSnapshot
+) -> EnvironmentReport:
+    """Make the plan or the run of a hotfix exit 2 if part of it needs a promotion. Do not call this for a rollback."""
+    builds = _unpromoted_builds(workspace, prepared, snapshot)
+    if not builds:
+        return report
+    return replace(report, unpromoted_builds=builds, exit_hints=(*report.exit_hints, Exit.WAITING))
+
+
+def _unpromoted_builds(workspace: Workspace, prepared: PreparedEnvironment, snapshot: StateSnapshot) -> tuple[str, ...]:
+    """Return the units that a hotfix itself changes, and whose results the environment only gets by a promotion.
+
+    A hotfix of an older release also lacks the later changes to a build, which it was never meant to deploy. The
+    result is empty if the history is unavailable.
+    """
+    source = prepared.source
+    is_hotfix = source.override is not None and not prepared.keeps_commit
+    kept = _kept_values(prepared, snapshot) if is_hotfix else None
+    if kept is None:
+        return ()
+    differing = _changed_builds(workspace, prepared, kept, kept.promoted)
+    if not differing:
+        return ()
+    with suppress(NylError):
+        if base := fetch_merge_base(SourceRemote(workspace).refs, source.commit, kept.promoted):
+            return tuple(sorted(differing & _changed_builds(workspace, prepared, kept, base)))
+    return ()
+
+
+def _kept_values(prepared: PreparedEnvironment, snapshot: StateSnapshot) -> _KeptValues | None:
+    """Return the values that the units read from the promotion of another commit, or None if there are none."""
+    if not snapshot.promotions:
+        return None
+    # The units refer to the paths of their own commit, which may since have been renamed.
+    project = prepared.rendered.project
+    paths = _paths_to(project, project.environments[prepared.name])
+    record = snapshot.promotions.get(paths[-1].name) if paths else None
+    if record is None or record.source_commit == prepared.source.commit:
+        return None
+    references = (reference for unit in prepared.units.values() for reference in unit.promotions)
+    names = {reference.value for reference in references if reference.path == record.path} & record.values.keys()
+    return _KeptValues(names, paths, record.source_commit) if names else None
+
+
 def _paths_to(project: Project, environment: Environment) -> list[PromotionPath]:
     """Return the paths that a commit takes to an environment, in order."""
     stages = upstream_environments(project, environment)
@@ -77,25 +126,30 @@ def _paths_to(project: Project, environment: Environment) -> list[PromotionPath]
 
 
 def _changes_by_value(
-    workspace: Workspace, prepared: PreparedEnvironment, paths: Sequence[PromotionPath], promoted: str, values: set[str]
+    workspace: Workspace, prepared: PreparedEnvironment, kept: _KeptValues, other: str
 ) -> dict[str, set[str]] | None:
-    """Return the values whose units have changed, with those units. None if the promoted commit is unavailable."""
+    """Return the values whose units differ in the commit `other`, with those units. None if it is unavailable."""
     # An outage must not stop a hotfix.
     with suppress(NylError):
-        if SourceRemote(workspace).has_commit(promoted):
-            comparison = _Comparison(workspace, prepared, promoted)
-            return {value: units for value in values if (units := set(comparison.changed_units(paths, value)))}
+        if SourceRemote(workspace).has_commit(other):
+            comparison = _Comparison(workspace, prepared, other)
+            return {name: units for name in kept.names if (units := set(comparison.changed_units(kept.paths, name)))}
     return None
 
 
-class _Comparison:
-    """Compares the earlier stages' units at the source commit and at the commit `promoted`."""
+def _changed_builds(workspace: Workspace, prepared: PreparedEnvironment, kept: _KeptValues, other: str) -> set[str]:
+    changes = _changes_by_value(workspace, prepared, kept, other) or {}
+    return set[str]().union(*changes.values())
 
-    def __init__(self, workspace: Workspace, prepared: PreparedEnvironment, promoted: str) -> None:
+
+class _Comparison:
+    """Compares the earlier stages' units at the source commit and at the commit `other`."""
+
+    def __init__(self, workspace: Workspace, prepared: PreparedEnvironment, other: str) -> None:
         self._workspace = workspace
         self._target_units = prepared.units
         self._commit = prepared.source.commit
-        self._promoted = promoted
+        self._other = other
         self._versions = cache(partial(UnitVersions, workspace))
 
     def changed_units(self, paths: Sequence[PromotionPath], value: str) -> Iterator[str]:
@@ -119,7 +173,7 @@ class _Comparison:
 
         for name in {each for origin in origins for each in versions.with_producers(origin, self._commit)}:
             passed_on |= self._promoted_values_at(units[name], "")
-            has_changed = versions.version(name, self._commit) != versions.version(name, self._promoted)
+            has_changed = versions.version(name, self._commit) != versions.version(name, self._other)
             if has_changed and not self._is_deployed_by_target(name, is_origin=name in origins):
                 yield name
         if earlier_paths:
@@ -151,7 +205,7 @@ class _Comparison:
                 return get(versions.units_at(commit)[selector.unit].spec, f"{selector.input}{selector.pointer}")
             return None
 
-        return bool(declared_at(self._commit) != declared_at(self._promoted))
+        return bool(declared_at(self._commit) != declared_at(self._other))
 
 
 def _overlap(pointer: str, other: str) -> bool:

@@ -67,9 +67,10 @@ def ship(github):
         assert github.dispatch("nyl-promote", path=f"to-{stage}"), github.log
 
 
-def operate(github, operation, **form):
+def operate(github, operation, passes=True, **form):
     """Run an operation in prod, and return the summaries of its two jobs."""
-    assert github.dispatch("nyl-operate", operation=operation, environment="prod", reason="Crash", **form), github.log
+    passed = github.dispatch("nyl-operate", operation=operation, environment="prod", reason="Crash", **form)
+    assert passed is passes, github.log
     return summaries(github.jobs[-2:])
 
 
@@ -95,7 +96,8 @@ def test_a_hotfix_reaches_prod_by_following_the_summary_after_a_new_service_was_
 
         world.git("switch", "-qc", "hotfix/crash", good)
         world.write("api/main", "fixed").commit(branch="hotfix/crash")
-        planned, applied = operate(github, "deploy", revision="hotfix/crash")
+        planned, applied = operate(github, "deploy", passes=False, revision="hotfix/crash")
+        assert all("1 build of the hotfix not deployed" in each for each in (planned, applied))
         assert digest(world, "prod") == first
         [warning] = [line for line in applied.splitlines() if KEPT in line]
         assert f"> [!CAUTION]\n{warning}" in planned

@@ -1,4 +1,4 @@
-"""--source warns if only a promotion can deliver the commit's build, and its advice delivers it."""
+"""--source warns if only a promotion can deliver the commit's build, a hotfix exits 2, and the advice delivers it."""
 
 import re
 import shlex
@@ -98,18 +98,39 @@ def images(world):
 
 def test_the_advice_delivers_a_hotfix_through_every_stage(released):
     commit = commit_hotfix(released, fix_image)
-    call = released.reconcile(*PROD, "--source", "hotfix")
+    call = released.reconcile(*PROD, "--source", "hotfix", exits=2)
+    assert call.environment("prod")["unpromotedBuilds"] == ["build"]
     assert warning(call)["message"] == (
         f"prod keeps the promoted value image of commit {released.git('rev-parse', 'v2')[:12]}. "
         f"It does not get the changes to build in commit {commit[:12]}."
     )
     assert warning(call)["fix"].startswith("unless this commit has passed through dev and staging")
-    assert (
-        f"nyl promote to-prod --revision {commit[:12]}" in released.nyl("reconcile", *PROD, "--source", commit).stderr
-    )
+    text = released.nyl("reconcile", *PROD, "--source", commit, exits=2).stderr
+    assert f"nyl promote to-prod --revision {commit[:12]}" in text
+    assert text.endswith("The hotfix is not deployed: `build` needs a promotion.\n")
     assert images(released) == ["app:v2"] * 3
     follow(released, warning(call)["fix"])
     assert images(released) == ["app:fix"] * 3
+
+
+@pytest.mark.long
+def test_a_hotfix_of_a_build_and_a_script_deploys_the_script_and_can_be_restored(released):
+    commit = commit_hotfix(released, lambda world: declare_deploy(fix_image(world), replicas=2))
+    assert released.plan(*PROD, "--source", "hotfix", exits=2).verdicts("prod")["deploy"] == "execute"
+    text = released.forget().nyl("reconcile", *PROD, "--source", "hotfix", exits=2).stderr
+    assert text.endswith("The hotfix is not fully deployed: `build` needs a promotion.\n")
+    assert released.ran() == ["deploy"]
+
+    released.git("merge", "-q", "hotfix")
+    declare_deploy(released, replicas=3)
+    release(released, "v3")
+    released.report("rollback", *PROD, "--revision", commit, "--yes")
+
+
+@pytest.mark.long
+def test_a_hotfix_that_only_lacks_a_later_build_succeeds_with_the_warning(released):
+    commit_hotfix(released, lambda world: declare_deploy(world, replicas=2), start="v1")
+    assert KEPT in released.reconcile(*PROD, "--source", "hotfix").codes
 
 
 @pytest.mark.long
@@ -124,7 +145,7 @@ def test_the_advice_for_an_older_release_leaves_the_earlier_stages_unchanged(rel
 def test_a_rollback_does_not_warn_but_the_hotfix_after_it_does(released):
     assert KEPT not in released.report("rollback", *PROD, "--yes").codes
     commit_hotfix(released, fix_image, start="v1")
-    follow(released, warning(released.reconcile(*PROD, "--source", "hotfix"))["fix"])
+    follow(released, warning(released.reconcile(*PROD, "--source", "hotfix", exits=2))["fix"])
     assert images(released) == ["app:fix"] * 3
 
     # The hotfix took staging back from v2, so its next promotion needs a revision and a reason.
@@ -173,7 +194,7 @@ def test_a_rollback_does_not_warn_after_the_path_was_renamed(released):
 def test_the_advice_uses_the_current_name_of_a_path(released):
     commit_hotfix(released, fix_image)
     rename_path(released)
-    follow(released, warning(released.reconcile(*PROD, "--source", "hotfix"))["fix"])
+    follow(released, warning(released.reconcile(*PROD, "--source", "hotfix", exits=2))["fix"])
     assert images(released) == ["app:fix"] * 3
 
 
@@ -211,6 +232,7 @@ def test_only_a_change_behind_a_promoted_value_warns(released, change, unit):
     call = released.plan(*PROD, "--source", "hotfix")
     assert re.findall("changes to (.+) in commit", warning(call)["message"]) == ([unit] if unit else [])
     assert (KEPT in call.codes) is bool(unit)
+    assert call.environment("prod").get("unpromotedBuilds") == ([unit] if unit else None)
 
 
 @pytest.mark.long

@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
+from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import CommandLine, command, preview_command
 from nyl.core.structs import replace
@@ -88,6 +89,7 @@ lazy from nyl.engine.commands.incidents.incidents import with_incident
 lazy from nyl.engine.execution.drivers.new_claims import probe_claims
 lazy from nyl.engine.execution.drivers.rechecks import DueRechecks
 lazy from nyl.engine.promotion.record_warnings import rejected_promotions
+lazy from nyl.engine.resolution.kept_values import with_unpromoted_builds
 
 if TYPE_CHECKING:
     from nyl.engine.execution.secrets.rotations import Rotations
@@ -209,7 +211,14 @@ class ReconcileRun(Run):
         # `archive` has the commits of `_commits_to_archive`. Copy them to a separate state repository, if any.
         for commit in self._transaction.archive:
             hand_over(commit, self._workspace.repository, store.access.repository)
-        return self._with_rollback_advice(super().report())
+        return self._with_unpromoted_builds(self._with_rollback_advice(super().report()))
+
+    def _with_unpromoted_builds(self, report: EnvironmentReport) -> EnvironmentReport:
+        """Add the builds that a hotfix has not deployed. This may fetch history, so call it without the lease."""
+        has_kept_values = any(each.code is Code.PROMOTION_KEPT for each in report.diagnostics)
+        if not has_kept_values or self.ended_early is not None or self._work.pausing.is_rollback:
+            return report
+        return with_unpromoted_builds(report, self._workspace, self._prepared, self._work.resolver.ledger.snapshot)
 
     def _with_rollback_advice(self, report: EnvironmentReport) -> EnvironmentReport:
         """Add the commands that roll back a failed deployment. This may fetch history, so call it without the lease."""
