@@ -102,6 +102,8 @@ class SourceFacts(Struct, frozen=True):
     """Finds the scripts of which the source has an older version than the deployed one."""
     older_secrets: Callable[[CheckedUnit, Ledger], tuple[OlderFile, ...]]
     """Returns the SOPS files from which a unit would get an earlier secret than the deployed one."""
+    held_secret_warnings: Callable[[CheckedUnit, Ledger], tuple[Diagnostic, ...]]
+    """Returns a warning if a held unit's SOPS files have a rotation that waits for the end of its rollback."""
 
 
 class KeyedInputs(Struct, frozen=True):

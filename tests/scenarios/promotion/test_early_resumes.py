@@ -11,6 +11,7 @@ from tests.support.worlds.sops import encrypt, set_secret
 from tests.support.worlds.trees import WEB
 
 long = pytest.mark.long
+SECRET_HELD = "NYL-SECRET-HELD"
 SECRETS = "mailer/secrets.yaml"
 MODULE = 'terraform {{\n  backend "local" {{}}\n}}\nresource "terraform_data" "queue" {{ input = "{}" }}\n'
 
@@ -279,12 +280,17 @@ def test_a_rotation_in_the_units_own_file_waits_for_the_fix(tmp_path, declare):
     declare(world, "v2").release()
     world.roll_back(*MAILER)
     refusal(world)
+    set_secret(world, SECRETS, "token", "added")
+    world.commit()
+    assert SECRET_HELD not in world.status().codes
 
     set_secret(world, SECRETS, "password", "new")
     world.commit()
-    world.reconcile("-e", "prod", exits=WAITS)
+    for report in (world.plan("-e", "prod"), world.reconcile("-e", "prod", exits=WAITS), world.status()):
+        [warning] = (each for each in report.diagnostics if each["code"] == SECRET_HELD)
+        assert f"password in {SECRETS}" in warning["message"]
     refusal(world)
 
-    declare(world, "v3").commit()
-    resume(world)
+    declare(world, "v1").commit()
+    paste(world, *commands(warning["fix"]))
     assert world.reconcile("-e", "prod").verdicts("prod") == {"mailer": "executed"}

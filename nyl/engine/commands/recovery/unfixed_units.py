@@ -32,12 +32,12 @@ from nyl.engine.prepare.repository.sources import decide_source
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.promotion.states import SettledVersions
 from nyl.engine.resolution.branch_tips import latest_state_commit
+from nyl.engine.resolution.sops_changes import SopsChanges, UnitFile
 from nyl.engine.rules.commits.ancestry import UnitVersion
 from nyl.engine.rules.executions.rollback_holds import has_restored_version, is_rolled_back_unit, rollback_hold
 from nyl.engine.rules.rollbacks.unit_fixes import FileKey, changed_files, may_be_fixed, unfixed_error
 from nyl.engine.run.own_inputs import unit_version
 from nyl.project.resources import Environment
-from nyl.project.sops_files import is_sops_file
 from nyl.state.model.documents import Data, DesiredUnit, InputRecord
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage import codec
@@ -146,7 +146,9 @@ def _may_be_fixed(
 
     declared = version(promotions.spec(checked), prepared.inputs[unit.name].record, prepared.source.commit)
     undone = recorded_version(unit.undone)
-    sops_files = {file for file in changed_files(undone, declared) if _is_sops(workspace, prepared, unit.name, file)}
+    reader = SopsChanges(workspace, prepared)
+    changed = (UnitFile(*file) for file in changed_files(undone, declared) if file in declared.files)
+    sops_files = {file for file in changed if reader.in_source(unit.name, file).versions}
     return may_be_fixed(declared, undone=undone, restored=recorded_version(unit.restored), sops_files=sops_files)
 
 
@@ -156,7 +158,8 @@ def _with_recorded_values(document: DesiredUnit, references: Iterable[str]) -> D
     for pointer in references:
         with suppress(KeyError):
             values[pointer] = pointers.get(document.resolved_spec, pointer)
-    return substitute(document.spec, values)
+    spec: Data = substitute(document.spec, values)
+    return spec
 
 
 def _unlisted_files(workspace: Workspace, reads: Mapping[str, str], commit: str) -> dict[FileKey, tuple[str, bool]]:
@@ -165,14 +168,3 @@ def _unlisted_files(workspace: Workspace, reads: Mapping[str, str], commit: str)
         return {}
     content = workspace.content(SourceRemote(workspace).revision(commit))
     return {(MAIN, content.name_of(path)): (blob, False) for path, blob in reads_at(reads, content.entries).items()}
-
-
-def _is_sops(workspace: Workspace, prepared: PreparedEnvironment, unit: str, file: FileKey) -> bool:
-    source, name = file
-    commits = prepared.contents[unit]
-    content = commits.contents[source]
-    entry = content.entries.find(content.rooted(name))
-    repository = commits.records[source].repository if source != MAIN else None
-    return bool(
-        entry and entry.is_regular and is_sops_file(SourceRemote(workspace, repository).objects.read(entry.oid))
-    )

@@ -10,11 +10,14 @@ from collections.abc import Collection, Sequence
 
 from msgspec import Struct
 
-from nyl.core.sentences import Clauses
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, Severity
+from nyl.core.sentences import Clauses, Sentence
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.results import UnitReport
 from nyl.engine.model.stops import Cause, Stop
+from nyl.engine.rules.executions.rollback_holds import resume_after_fix
 from nyl.engine.rules.plans.approvals import approval_stop
 from nyl.engine.rules.plans.lost_resources import data_losses, unlisted_losses
 from nyl.project.sops_files import WHOLE_FILE, EncryptedValues
@@ -60,6 +63,16 @@ def older_secret_stop(files: Sequence[OlderFile], *, is_older_script: bool) -> S
     if is_older_script:  # One approval lifts both stops, so the person must read both.
         why += "; it is also an older version of a script that may be a migration"
     return approval_stop(Cause.OLDER_SECRET, why)
+
+
+def held_secret_warning(environment: str, unit: str, files: Sequence[OlderFile]) -> Diagnostic:
+    """Warn that a rolled-back unit keeps the earlier values of these files, which the source has rotated."""
+    message = (
+        f"unit {unit} of {environment} keeps the earlier value of {enumerated(files)}, which may have been revoked: "
+        "the rotation waits until the unit is resumed"
+    )
+    fix = Sentence(resume_after_fix(environment, unit), "; a revert that keeps the new secret counts as a fix")
+    return Diagnostic(Code.SECRET_HELD, message, fix, Severity.WARNING, environment, unit)
 
 
 def with_hidden_losses(row: UnitReport) -> UnitReport:

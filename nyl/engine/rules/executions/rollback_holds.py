@@ -96,6 +96,11 @@ def rollback_hold_fix(environment: str, unit: str, hold: RollbackHold) -> str:
         # The range expires with the fix, so that a late command cannot undo it.
         repeat = command("rollback", environment, unit=hold.units, revision=rollback_range(None, hold.commit))
         return Sentence("finish the rollback with ", repeat)
+    return resume_after_fix(environment, unit)
+
+
+def resume_after_fix(environment: str, unit: str) -> Sentence:
+    """Advise how to end a rollback's hold. The order matters, because `nyl resume` fails without a fix."""
     first = f"first merge the fix, and promote it if {environment} receives promotions"
     return Sentence(first, "; then run ", command("resume", environment, unit=unit), ", and deploy")
 
