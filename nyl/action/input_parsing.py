@@ -189,13 +189,8 @@ def _check_combinations(inputs: ActionInputs, problems: Problems) -> None:
 
 
 def _check_plan_file(inputs: ActionInputs, problems: Problems) -> None:
-    if inputs.plan_file:
-        return
-    fix = "set `plan-file` to a plan step's report"
-    if inputs.approve_plan:
-        problems.add(_invalid("The input approve-plan requires plan-file.", fix))
-    if inputs.on_pause is OnPause.RESUME:
-        problems.add(_invalid("The input `on-pause: resume` requires plan-file.", fix))
+    if inputs.approve_plan and not inputs.plan_file:
+        problems.add(_invalid("The input approve-plan requires plan-file.", "set `plan-file` to a plan step's report"))
 
 
 def _check_required(inputs: ActionInputs, problems: Problems) -> None:
@@ -237,7 +232,6 @@ def _check_single_environment(inputs: ActionInputs, problems: Problems) -> None:
         ("The input wait-for-runs", inputs.wait_for_runs),
         ("The input issue", inputs.issue),
         ("The input run-stages", inputs.run_stages),
-        ("The input `on-pause: resume`", inputs.on_pause is OnPause.RESUME),
     ):
         if applies:
             fix = "set the `environment` input to one name, and remove `selector` and `group`"

@@ -60,6 +60,7 @@ class OnPause(StrEnum):
     WARN = "warn"
     STOP = "stop"
     RESUME = "resume"
+    """Like STOP, resumes deployments only if a person names the pause."""
 
 
 class CommentObjection(NamedTuple):
@@ -167,7 +168,7 @@ class ActionInputs:
 
     @property
     def lists_approvals(self) -> bool:
-        """Whether the input `approve` is set."""
+        """Whether a person has named a unit, a pause or a hotfix to approve."""
         return bool(self.approve or self.approved_stops.entries)
 
     @property

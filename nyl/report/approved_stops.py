@@ -13,10 +13,10 @@ _HOTFIX = "hotfix:"
 
 
 class ApprovedStops(Struct, frozen=True):
-    """The pause that a person has agreed to end, and the hotfixes that they have agreed to remove."""
+    """The pauses that a person has agreed to end, and the hotfixes that they have agreed to remove."""
 
-    pause: str | None = None
-    """The ID of the rollback's run."""
+    pauses: tuple[str, ...] = ()
+    """The IDs of the rollbacks' runs."""
     hotfixes: tuple[str, ...] = ()
     """Commit IDs, which may be abbreviated."""
 
@@ -25,13 +25,15 @@ class ApprovedStops(Struct, frozen=True):
         """Read the entries of `approve`, and skip those that approve units."""
         pauses = (entry.removeprefix(_PAUSE) for entry in entries if entry.startswith(_PAUSE))
         hotfixes = (entry.removeprefix(_HOTFIX) for entry in entries if entry.startswith(_HOTFIX))
-        return cls(next(pauses, None), tuple(hotfixes))
+        return cls(tuple(pauses), tuple(hotfixes))
+
+    def __or__(self, other: ApprovedStops) -> ApprovedStops:
+        return ApprovedStops.parse(tuple(dict.fromkeys((*self.entries, *other.entries))))
 
     @property
     def entries(self) -> tuple[str, ...]:
         """The entries for `approve`."""
-        pauses = [f"{_PAUSE}{self.pause}"] if self.pause else []
-        return (*pauses, *(f"{_HOTFIX}{commit}" for commit in self.hotfixes))
+        return (*(f"{_PAUSE}{run}" for run in self.pauses), *(f"{_HOTFIX}{commit}" for commit in self.hotfixes))
 
 
 def unit_approvals(entries: Sequence[str]) -> tuple[str, ...]:

@@ -1,5 +1,6 @@
 """Current code protects the unmerged hotfix that record_hotfix_units.py left."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -27,10 +28,13 @@ def test_a_reconcile_stops_until_the_hotfix_is_merged(world: World) -> None:
     assert world.ran() == []
 
 
-def test_an_approved_plan_file_removes_the_hotfix(world: World, release: str) -> None:
+def test_a_plan_file_removes_the_hotfix_that_the_approval_names(world: World, release: str) -> None:
     plan = FIXTURE / release / "hotfix-units/plan.json"
     use_fixed_url(world)
 
-    step = dispatched_step(world, command="reconcile", environment="dev", plan_file=str(plan), on_pause="resume")
+    [hotfix] = json.loads(plan.read_bytes())["environments"]["dev"]["unmergedHotfixes"]
+    inputs = {"plan_file": str(plan), "on_pause": "resume", "approve": f"hotfix:{hotfix}"}
+
+    step = dispatched_step(world, command="reconcile", environment="dev", **inputs)
 
     assert (step.failed, world.ran()) == (False, ["app", "v1"]), step.text

@@ -22,6 +22,7 @@ from nyl.action.results.outcomes import StepReport, has_failed
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Severity
 from nyl.core.exits import Exit
+from nyl.core.sentences import command
 from nyl.core.streams import write_out
 from nyl.core.structs import replace
 from nyl.core.system import Surroundings
@@ -43,6 +44,7 @@ from nyl.report.markdown.workflow_approvals import (
     workflow_name,
 )
 lazy from nyl.action.results.bypasses import bypass_advice
+lazy from nyl.action.stages.shared_pauses import with_shared_pauses
 lazy from nyl.action.stages.stage_facts import later_environments
 lazy from nyl.action.stages.stage_rules import environments_after
 lazy from nyl.report.markdown.deploy_steps import (
@@ -217,9 +219,13 @@ def with_resume_steps(
     # A plan file without the pause was made before the rollback. Its digests are outdated, so they are left out.
     if inputs.plan_file and planned_section(inputs, environment).pause is not None:
         units += paused_units(planned_units(inputs, with_plan_texts=True)[environment])
-    # Keep the approved hotfixes, or the next run would stop at them again.
-    stops = replace(inputs.approved_stops, pause=document["environments"][environment]["pause"]["run"])
-    instructions = resume_steps(environment, stops, units, markdown_context(process.environ))
+    reconcile = replace(
+        command("reconcile", environment, end_rollback=True),
+        ended_pause=document["environments"][environment]["pause"]["run"],
+        digests=inputs.approved_stops.entries,  # Without this run's entries, the next run would stop at them again.
+    )
+    context = with_shared_pauses(markdown_context(process.environ), [reconcile])
+    instructions = resume_steps(reconcile, units, context)
     return _with_instructions_and_plans(inputs, step, instructions, units, process)
 
 

@@ -10,6 +10,7 @@ from nyl.action.github_run import ACTION_COMMAND
 from nyl.cli.shared.local_commands import local_fix
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
+from nyl.core.sentences import commands_of
 from nyl.core.structs import replace
 from nyl.core.system import write_atomically
 from nyl.engine.model.results import PRUNE, Report
@@ -17,9 +18,11 @@ from nyl.report.documents import json_chunks, report_document
 from nyl.report.findings import with_worded_messages
 from nyl.report.report_files import Target, TargetForm, section_file
 lazy from nyl.action.report_context import markdown_context
+lazy from nyl.action.stages.shared_pauses import with_shared_pauses
 lazy from nyl.report.html.page import html_text
 lazy from nyl.report.markdown.budget import SUMMARY_LIMIT
 lazy from nyl.report.markdown.comment import comment_text, markdown_text
+lazy from nyl.report.markdown.run_details import MarkdownContext
 lazy from nyl.report.markdown.workflow_hints import with_commands_as_workflows
 lazy from nyl.report.quiet import without_redundant_warnings
 lazy from nyl.report.runner_values import without_runner_values
@@ -114,10 +117,16 @@ def with_workflow_fixes(report: Report, environ: Mapping[str, str]) -> Report:
     if not report.all_diagnostics:
         return report
     # `with_commands_as_workflows` rewrites the whole report. Take only its diagnostics.
-    rewritten = with_commands_as_workflows(report, markdown_context(environ))
+    rewritten = with_commands_as_workflows(report, _context_for_fixes(report, environ))
     pairs = zip(report.environments, rewritten.environments, strict=True)
     environment_reports = tuple(replace(old, diagnostics=new.diagnostics) for old, new in pairs)
     return replace(report, environments=environment_reports, diagnostics=rewritten.diagnostics)
+
+
+def _context_for_fixes(report: Report, environ: Mapping[str, str]) -> MarkdownContext:
+    context = markdown_context(environ)
+    lines = [line for each in report.all_diagnostics for line in commands_of(each.fix) if line.ended_pause]
+    return with_shared_pauses(context, lines) if lines else context
 
 
 def _write_file(path: Path, chunks: Iterable[str]) -> None:

@@ -38,7 +38,7 @@ class _Guard(Struct, frozen=True):
 
 
 _GUARDS = (
-    # Without this input, `nyl-approve` cannot end a pause. It also marks the release that has the earlier guards.
+    # This input marks the first release whose workflows have all the earlier guards.
     _Guard(re.compile(rb"\bcommand: (?:reconcile|operate)\b"), b"on-pause:"),
     # Without this output, the form that repeats a rollback never expires, and can undo the fix.
     _Guard(re.compile(rb"- rollback\b"), b"rollback-range"),

@@ -37,6 +37,8 @@ class MarkdownContext(Struct, frozen=True):
     """The input `unit` of the operation `rollback`. Without it, a suggested run would roll back every unit."""
     rollback_range: str = ""
     """`a1..b2` if the operation `rollback` restores `a1` in place of `b2`. The report suggests it for the next run."""
+    shared_pauses: Mapping[str, Mapping[str, str]] = {}
+    """For a rollback's run ID, those of the same release's rollbacks elsewhere, as in `{"7": {"prod-us": "8"}}`."""
 
     @property
     def is_rollback(self) -> bool:

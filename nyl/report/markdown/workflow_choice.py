@@ -163,10 +163,23 @@ class WorkflowChooser:
             prefix = f"{line.environment}/" if self.has_several_environments else ""
             inputs = [f"`{option}: {prefix + value if value else 'true'}`" for option, value in approvals]
             return f"the workflow that deploys {code(line.environment)}, with the action's {enumerated(inputs)}"
-        stops = ApprovedStops(line.ended_pause, tuple(line.values("drop-hotfix"))).entries
+        if not line.ended_pause:
+            return self._approval_form(url, line, pauses=())
+        shared = self.context.shared_pauses.get(line.ended_pause, {})
+        pauses = {line.environment: line.ended_pause, **shared}
+        # The entries are sorted, so that each of these environments prints the same value.
+        form = self._approval_form(url, line, tuple(pauses[name] for name in sorted(pauses)))
+        if not shared:
+            return form
+        return Sentence(
+            form, f" (that also ends the same release's rollback in {enumerated(map(code, sorted(shared)))})"
+        )
+
+    def _approval_form(self, url: str, line: CommandLine, pauses: tuple[str, ...]) -> str:
+        stops = ApprovedStops(pauses, tuple(line.values("drop-hotfix"))).entries
         # `line.digests`, such as `db=sha256:...`, limit the approval to the changes that the reader has seen.
         if line.digests and self._has_inputs(workflow_name(url), {"digests"}):
-            digests = " ".join([*stops, *line.digests])
+            digests = " ".join(dict.fromkeys([*stops, *line.digests]))
             return self._describe_workflow(url, environment=line.environment, digests=digests)
         teardown = "true" if line.has("allow-teardown") or line.has("allow-teardown-of") else ""
         return self._describe_workflow(url, environment=line.environment, digests=" ".join(stops), teardown=teardown)

@@ -7,7 +7,7 @@ from nyl.github.comments import BODY_LIMIT
 from nyl.report.markdown.comment import COMMENT_LIMIT
 from nyl.report.markdown.deploy_steps import result_steps
 from nyl.report.markdown.run_details import MarkdownContext
-from nyl.report.markdown.workflow_approvals import approval_steps, waiting_units
+from nyl.report.markdown.workflow_approvals import WaitingUnit, approval_steps, waiting_units
 
 
 def stopped(**fields):
@@ -42,3 +42,10 @@ def test_both_lists_of_digests_fit_after_a_full_comment(count):
     digest = "sha256:" + "0" * 64
     unit = stopped(changeDigest=digest, outlineDigest=digest, differingAttributes=["a" * 500] * 50)
     assert len(merge_steps({f"{index:030}": unit for index in range(count)}).encode()) < BODY_LIMIT - COMMENT_LIMIT
+
+
+@pytest.mark.parametrize(
+    ("stops", "step"), [((), "leave `digests` empty"), (("hotfix:abcdef1",), "set `digests` to `hotfix:abcdef1 db`")]
+)
+def test_a_unit_without_a_digest_is_named_if_an_empty_form_would_stop(stops, step):
+    assert step in approval_steps("https://example.com/nyl-approve.yml", "dev", [WaitingUnit("db")], stops=stops)

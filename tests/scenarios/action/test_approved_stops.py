@@ -1,4 +1,4 @@
-"""With `digests`, `nyl-approve` passes only the pause and the hotfix that a stopped job showed."""
+"""`nyl-approve` passes only the pause and the hotfix that `digests` names."""
 
 import re
 
@@ -97,7 +97,15 @@ def test_the_printed_inputs_pass_a_hotfix_and_then_its_units_approval(world, git
 
 
 @pytest.mark.long
-def test_an_empty_form_removes_a_hotfix(world, github, first):
+def test_an_empty_form_keeps_a_hotfix(world, github, first):
     deploy_hotfix(world)
+    assert (approve(github, ""), live(world)) == (False, "fixed")
+    assert (approve(github, printed_digests(github)), live(world)) == (True, "v2"), github.log
+
+
+@pytest.mark.long
+def test_a_unit_without_a_digest_is_approved_by_name_beside_a_hotfix(world, github, first):
+    deploy_hotfix(world)
+    world.unit("db", approval="manual").commit()
     assert not github.dispatch("nyl-reconcile")
-    assert (approve(github, ""), live(world)) == (True, "v2"), github.log
+    assert (approve(github, f"{printed_digests(github)} db"), live(world)) == (True, "v2"), github.log

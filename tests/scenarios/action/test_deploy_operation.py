@@ -59,7 +59,7 @@ def start(world, *environments):
 
 
 @pytest.mark.long
-def test_the_comment_restores_a_reviewed_later_stage_until_a_reviewer_approves_a_fix(world, github):
+def test_the_comment_restores_a_reviewed_later_stage_until_a_form_names_the_pause(world, github):
     github.reviewed = ("production",)
     start(release(world.environment("staging").environment("production"), "v1"), "staging", "production")
     world.reconcile("-e", "staging", "-e", "production")
@@ -75,7 +75,10 @@ def test_the_comment_restores_a_reviewed_later_stage_until_a_reviewer_approves_a
     assert "The rollback pauses automatic deployments" in comment
     assert "production was rolled back from" in summary(github)
     release(world, "v2").commit(push=False)
-    assert (github.merge(), live(world)) == (True, "v2"), github.log
+    assert (github.merge(), live(world)) == (False, "v1")
+    [digests] = re.findall(r"`digests: (pause:\S+)`", summary(github))
+    assert github.dispatch("nyl-approve", environment="production", digests=digests), github.log
+    assert live(world) == "v2"
 
 
 @pytest.mark.long

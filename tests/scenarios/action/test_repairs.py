@@ -129,17 +129,15 @@ def test_a_pull_request_without_changes_warns_that_it_removes_a_hotfix(world, gi
 
 
 @pytest.mark.parametrize("is_reviewed", [False, pytest.param(True, marks=pytest.mark.long)])
-def test_a_merge_removes_a_hotfix_only_with_an_approval(world, github, is_reviewed):
+def test_a_merge_removes_a_hotfix_only_if_a_form_names_it(world, github, is_reviewed):
     release(world.environment("staging", protectedRefs=REFS), "v1").nyl("init", "--github")
     world.initialise("staging").reconcile("-e", "staging")
     deploy_hotfix(world)
     world.write("README.md", "Unrelated\n").commit(push=False)
     github.reviewed = ("staging",) if is_reviewed else ()
-    assert github.merge() is is_reviewed, github.log
-    if not is_reviewed:
-        assert live(world) == "fixed"
-        [digests] = re.findall(r"to deploy without it, run the \[`nyl-approve`.*`digests: (\S+)`", summary(github))
-        assert github.dispatch("nyl-approve", environment="staging", digests=digests), github.log
+    assert (github.merge(), live(world)) == (False, "fixed")
+    [digests] = re.findall(r"to deploy without it, run the \[`nyl-approve`.*`digests: (\S+)`", summary(github))
+    assert github.dispatch("nyl-approve", environment="staging", digests=digests), github.log
     assert live(world) == "v1"
 
 

@@ -166,8 +166,8 @@ class Oracle(Checker):
                 self.hotfix = None  # The backport has arrived.
             return
         if self.hotfix:
-            is_requested = job.is_chosen or warns_of_lost_hotfix(job.promotion)
-            is_intended = warns_of_lost_hotfix(job.review) or (is_requested and not job.is_repair)
+            is_requested = job.is_chosen or warns_of_lost_hotfix(job.promotion + job.advice)
+            is_intended = warns_of_lost_hotfix(job.review) if job.is_repair else is_requested
             self._check(Check.DROPPED, is_intended, f"prod lost the hotfix {self.hotfix}")
         self.hotfix = None
         if job.commit.is_hotfix:
@@ -228,7 +228,8 @@ class Oracle(Checker):
         if job.is_repair and environment == job.environment:
             return False
         is_fix = mentions_rollback(job.advice + job.promotion_advice) and not self.lacks_fix(environment, job.commit)
-        return is_fix or mentions_rollback(job.review)
+        # A reviewer approves every merge, so only the review of a commit that a person chose counts.
+        return is_fix or (job.is_chosen and mentions_rollback(job.review))
 
     def _check_return(self, job: Deployment, name: str, value: str | None) -> None:
         detail = f"{job.environment} got {name} = {value}"

@@ -61,7 +61,7 @@ class Runs(Scheduler):
             is_automatic=run.event.name == "push" and environment == "dev",
             promotion=origin.summary if is_promotion else "",
             promotion_advice=origin.advice if is_promotion else "",
-            advice=run.advice if environment == run.environment else "",
+            advice=run.advice if environment == run.environment else texts.about_shared_pauses(run.advice),
             approves=run.approves,
             is_deliberate=run.is_deliberate,
             overtaken=frozenset((origin or run).overtaken),

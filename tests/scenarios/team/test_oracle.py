@@ -97,7 +97,8 @@ def test_a_merge_approves_a_destruction_once(oracle):
         ({}, "returned"),
         ({"advice": ALERT}, "returned"),
         ({"advice": ALERT, "is_deliberate": True}, ""),
-        ({"review": ALERT}, ""),
+        ({"review": ALERT}, "returned"),
+        ({"review": ALERT, "is_chosen": True}, ""),
         ({"review": ALERT, "is_repair": True}, "returned"),
     ],
 )
@@ -146,7 +147,9 @@ def test_a_rollback_may_stop_a_revert_only_if_it_has_work(oracle, edits, expecte
     [
         ({}, "dropped"),
         ({"report": CAUTION}, "dropped"),
-        ({"review": CAUTION}, ""),
+        ({"review": CAUTION}, "dropped"),
+        ({"review": CAUTION, "is_repair": True}, ""),
+        ({"advice": CAUTION}, ""),
         ({"promotion": CAUTION}, ""),
         ({"is_chosen": True}, ""),
         ({"promotion": CAUTION, "is_chosen": True, "is_repair": True}, "dropped"),

@@ -4,6 +4,7 @@ import re
 from dataclasses import dataclass
 
 _ADVICE = re.compile(r"`(nyl-\w+)`(?:\]\(\S+\))? workflow(?: with ((?:(?:,| and)? ?`[\w-]+: [^`]+`)+))?")
+_SHARED_PAUSES = "also ends the same release's rollback"
 _DIGESTS = re.compile(r"`(nyl-\w+)`\S* for `([\w-]+)` and set `digests` to:\s+```\w*\n(.+)")
 
 
@@ -47,16 +48,22 @@ def reports_failed_unit(text: str) -> bool:
 
 
 def mentions_rollback(text: str) -> bool:
-    return "rolled back" in text.lower() or "was a rollback" in text
+    return "rolled back" in text.lower() or "was a rollback" in text or _SHARED_PAUSES in text
 
 
 def warns_of_broken_release(text: str) -> bool:
     """Return whether a report says that its step can restore a release that was rolled back."""
-    return any(words in text for words in ("commit has a fix", "commit with a fix", "promote this commit anyway"))
+    warnings = ("commit has a fix", "commit with a fix", "promote this commit anyway", "version that was rolled back")
+    return any(words in text for words in warnings)
 
 
 def warns_of_lost_hotfix(text: str) -> bool:
     return re.search(r"These units go back: [^.]*\bapp\b", text) is not None
+
+
+def about_shared_pauses(advice: str) -> str:
+    """Return the lines whose form also ends the pause of another environment."""
+    return "\n".join(line for line in advice.splitlines() if _SHARED_PAUSES in line)
 
 
 def about_rotation(comment: str) -> str:

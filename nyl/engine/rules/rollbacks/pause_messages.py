@@ -30,10 +30,9 @@ class PausedRun(NylError):
     def __init__(self, environment: Environment, pause: Pause, commit: str, retry: CommandLine) -> None:
         name = environment.name
         effect = "Its deployments are paused to keep that rollback, so this run made no changes there."
-        fix = resume_step(environment, retry)
-        if environment.source.promotion_path:
-            again = Sentence("; to deploy the version that was rolled back, run ", retry)
-            fix = Sentence(fix, Phrase(again, in_workflow=""))
+        # The summary of a stopped job explains how to end the pause only if the environment follows a branch.
+        is_promoted = bool(environment.source.promotion_path)
+        fix = planned_resume_step(environment, retry) if is_promoted else resume_step(environment, retry)
         super().__init__(Code.ENVIRONMENT_PAUSED, f"{describe_rollback(name, pause)} {effect}", fix, environment=name)
         self.pause = pause
         self.commit = commit
@@ -129,13 +128,13 @@ def resume_step(environment: Environment, retry: CommandLine | None = None) -> s
 
 
 def planned_resume_step(environment: Environment, reconcile: CommandLine) -> str:
-    """Return how to deploy a plan that would end a pause. `reconcile` is the command that names the pause.
+    """Like `resume_step`, but always show `reconcile`, the command that names the pause.
 
     A workflow's report turns that command into the inputs of `nyl-approve`. The team can then start that workflow
     right after the merge, instead of waiting for a reviewer to approve a job that stops.
     """
     if environment.source.promotion_path:
-        return resume_step(environment)
+        return Sentence(resume_step(environment), "; to deploy the version that was rolled back, run ", reconcile)
     return Sentence(source_step(environment.source), ", then run ", reconcile)
 
 
