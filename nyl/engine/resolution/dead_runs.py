@@ -58,8 +58,8 @@ def running_reconciles(snapshot: StateSnapshot, now: Instant) -> list[RunRecord]
 
 def _is_newer_than_state(ref: RunRef, snapshot: StateSnapshot) -> bool:
     record = ref.record
-    if record.read_observed == snapshot.observed_commit:  # No results were recorded since the run read the state.
-        return True
+    if record.read_observed in {snapshot.observed_commit, *snapshot.commits_with_same_results}:
+        return True  # No results were recorded since the run read the state.
     # Having read an older state usually means that the run is outdated. An offline rollback (--local and --source) is
     # the exception: only its clone was old. It stays in effect until later runs have deployed all of its units again.
     is_offline_rollback = record.local and record.chosen_by is not None

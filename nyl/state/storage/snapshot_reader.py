@@ -12,7 +12,7 @@ which has a state.yaml on both. If the state cannot be read, the error depends o
     Any other reason                                      NYL-STATE-MISSING
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -42,9 +42,29 @@ def read_snapshot(access: StateAccess, fetched: RefTips) -> StateSnapshot:
     live_runs = runs.keys() - dead_runs(lease, runs, access.clock.now())
     # Collect the holds that `nyl hold` sent to runs that died before recording them. A live run records its own.
     holds = access.coordination.unrecorded_holds(fetched.of_runs(RunRefKind.SIGNALS), lease, live_runs)
-    snapshot = replace(state, lease=lease, lease_commit=fetched.lease, runs=runs, dead_holds=merge_holds(holds))
+    snapshot = replace(
+        state,
+        lease=lease,
+        lease_commit=fetched.lease,
+        runs=runs,
+        commits_with_same_results=commits_with_same_results(access, state.observed_commit, runs.values()),
+        dead_holds=merge_holds(holds),
+    )
     access.on_snapshot(snapshot)
     return snapshot
+
+
+def commits_with_same_results(access: StateAccess, observed_commit: str, runs: Iterable[RunRef]) -> frozenset[str]:
+    """Return the earlier commits that the runs read, and that have the same results as `observed_commit`.
+
+    The observed ref can move without a new result: another environment may share it, and so may the desired state,
+    to which `nyl freeze` writes during a run.
+    """
+    earlier = {commit for ref in runs if (commit := ref.record.read_observed) and commit != observed_commit}
+    if not earlier:
+        return frozenset()
+    access.fetch_earlier(earlier)
+    return frozenset(commit for commit in earlier if not access.documents.changed_since(commit, observed_commit))
 
 
 def read_without_runs(access: StateAccess, fetched: RefTips, own_run: str | None = None) -> StateSnapshot:

@@ -15,6 +15,7 @@ OFFLINE_ROLLBACK = LATE | {"local": True, "chosen_by": "alice"}
     "run, fields, recorded, counts",
     {
         "it read the current state": (RUN, {}, receipt(), True),
+        "only a freeze has followed": (RUN, {"read_observed": "before the freeze"}, receipt(), True),
         "it lost its lease": (RUN, LATE | {"chosen_by": "alice"}, receipt(), False),
         "an offline fix": (RUN, LATE | {"local": True}, receipt(), False),
         "an offline rollback": (RUN, OFFLINE_ROLLBACK, receipt(), True),
@@ -26,6 +27,7 @@ def test_a_run_counts_until_a_later_one_replaces_it(run, fields, recorded, count
     ref = run_ref(run, left={"db": Checkpoint(observed())}, state=RunState.FINISHED)
     ref = replace(ref, record=replace(ref.record, **fields))
     state = snapshot((desired(), observed(receipt=recorded)), runs={run: ref})
+    state = replace(state, commits_with_same_results=frozenset({"before the freeze"}))
     assert interrupted_reconciles(state, NOW) == ([ref.record] if counts else [])
 
 

@@ -207,3 +207,23 @@ def test_a_freeze_is_not_left_behind_by_a_moving_state(deployed: World) -> None:
     line = ("state", "move", "-e", "dev", "--from", str(deployed.origin))
     moved = suspend_at(deployed, CONCLUSION, *line, meanwhile=try_to_freeze)
     assert moved.code == 0, moved.stderr
+
+
+@long
+@pytest.mark.parametrize("clone", ["--no-single-branch", "--depth=1"], ids=["full", "shallow"])
+def test_a_freeze_on_a_single_state_branch_does_not_hide_a_cancelled_release(world: World, clone: str) -> None:
+    release(world.environment(state={"desiredRef": "state", "observedRef": "state"}), "v0").initialise().reconcile()
+    release(world, "v1").commit()
+    world.reconcile()
+    release(world, "v2").unit("slow", script=crashes.waits(world), idempotent=True, dependsOn=["app"]).commit()
+    running = crashes.start_until(world.forget(), ["app", "slow"])
+    freeze(world)
+    running.terminate()
+    running.communicate()
+    crashes.open_gate(world)
+
+    runner = world.clone("runner", clone)
+    refused = world.nyl("rollback", "-e", "dev", "--yes", cwd=runner, exits=2)
+    world.nyl(*printed(refused.stderr, "recover"), cwd=runner)
+    world.nyl(*printed(refused.stderr, "rollback"), "--allow-teardown", cwd=runner, exits=(0, 2))
+    assert (live(world), is_frozen(world)) == ("v1", True)
