@@ -54,7 +54,8 @@ def test_a_run_that_waits_for_a_broken_lease_continues_after_the_import(world: W
 
 def test_a_teardown_takes_a_broken_lease_over_and_records_the_import_with_the_break(world: World) -> None:
     dying_pair(world).unit("cache", teardown=["true"]).commit()
-    run = die_at(world, "cache", "database", "migrate")
+    world.reconcile("--unit", "cache")  # In the killed run, its result might not be pushed in time.
+    run = die_at(world.forget(), "database", "migrate")
     world.nyl("teardown", "-e", "dev", "--unit", "cache", "--reason", "not needed", exits=None)
     reported = summary(world)
     assert (reported["recovered"], reported["leaseBroken"]["reason"]) == (["migrate"], "runner was killed")  # type: ignore[index]
