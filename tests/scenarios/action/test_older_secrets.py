@@ -38,3 +38,19 @@ def test_a_reviewer_does_not_approve_an_earlier_secret_but_the_printed_form_does
 
     assert follow(github, summary(github), "To apply them"), summary(github)
     assert live(world, "production") == ("v1", OLD)
+
+
+def test_a_module_behind_a_producer_gets_its_digest_from_the_next_plan(world, github):
+    def declare(version):
+        world.unit("build", writes={"image": version})
+        return module(world, version, environment="production", dependsOn=["build"])
+
+    start(add_secret(declare("v1")).environment("production"), "production")
+    world.reconcile("-e", "production")
+    rotate(declare("v2")).commit()
+    world.reconcile("-e", "production")
+
+    assert not roll_back(github)
+    assert not follow(github, summary(github), "To plan the units")
+    assert follow(github, summary(github), "To apply them"), summary(github)
+    assert live(world, "production") == ("v1", OLD)

@@ -51,11 +51,11 @@ def script(world, version, **spec):
     return world.unit("app", script=body, **{"files": ["scripts/app.sh", FILE], "idempotent": True} | spec)
 
 
-def module(world, version, extra="", environment="dev"):
+def module(world, version, extra="", environment="dev", **spec):
     """Declare `app` as an OpenTofu unit, whose provisioner runs sops."""
     command = f'echo "{version} {_decrypted(world, "secrets.yaml")}" > {world.tmp}/live-{environment}'
     _write_module(world, version, command, extra, password='filesha256("secrets.yaml")', given='""')
-    spec = {"source": {"path": "app"}, "backend": {"path": str(tfstate(world, "app"))}}
+    spec |= {"source": {"path": "app"}, "backend": {"path": str(tfstate(world, "app"))}}
     return world.write("units/app.yaml", resource("units.gitops.nyl/v1", "OpenTofu", "app", spec))
 
 
