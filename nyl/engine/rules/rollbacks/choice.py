@@ -339,7 +339,7 @@ def _previous_commit(situation: Situation) -> str:
         if later_commit_count > 1:
             raise _needs_revision_error(situation, "that would undo several releases", commit)
         if changed_secrets:
-            why = "a secret has changed too, and a rollback does not restore secrets"
+            why = "a secret has changed too, and a rollback keeps its new value"
             raise _needs_revision_error(situation, why, commit)
         return commit
     _check_recovered(situation, commit=None, promotions=())  # `choose` checks again once it has the commit.
