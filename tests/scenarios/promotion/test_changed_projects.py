@@ -272,7 +272,7 @@ def test_a_failed_release_is_rolled_back_with_the_commands_of_the_status(tmp_pat
 def test_a_hotfix_is_rolled_back_after_the_path_was_renamed(tmp_path):
     world = released(tmp_path, PLAIN)
     shop.declare(world, PLAIN, "v4").commit("Hotfix")
-    world.reconcile(*PROD, "--source", "HEAD")
+    world.reconcile(*PROD, "--source", "HEAD", exits=2)  # Its build needs a promotion.
     merge(world, Layout(path="ship"))
     assert rolls_back(world, PLAIN, "v2")
 
