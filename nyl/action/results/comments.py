@@ -45,11 +45,9 @@ from nyl.report.markdown.workflow_approvals import (
 )
 lazy from nyl.action.results.bypasses import bypass_advice
 lazy from nyl.action.stages.shared_pauses import with_shared_pauses
-lazy from nyl.action.stages.stage_facts import later_environments
 lazy from nyl.action.stages.stage_rules import environments_after
 lazy from nyl.report.markdown.deploy_steps import (
     duration_note,
-    later_stages_note,
     plan_note,
     result_steps,
     resume_steps,
@@ -250,34 +248,28 @@ def with_deploy_steps(inputs: ActionInputs, step: StepReport, document: Document
     """Extend the summary of the operation `deploy` or `rollback`, which deploys a chosen commit to one environment.
 
     The operation has two steps. The plan's summary tells the reviewers what they approve, and the reconcile's explains
-    how to approve waiting units. Both can end with a note on the commit's lifetime, and one on later environments.
+    how to approve waiting units. Both can end with a note on the commit's lifetime.
     """
     [environment] = inputs.environments
     section = document["environments"].get(environment)
-    if section is None or not section.get("source"):  # the notes below need the source commit
+    if section is None or not section.get("source"):  # the note below needs the source commit
         return step
     workspace = open_workspace(process)
     context = markdown_context(process.environ)
     is_plan = inputs.command is Command.PLAN
 
-    # The first note says how long the commit stays deployed, such as until the next merge. That warning is omitted if
-    # a pause may keep the commit deployed: either the report announces a pause, or the reconcile is unfinished. An
-    # unfinished rollback may have no pause yet, but the run that continues it starts one.
+    # The note says how long the commit stays deployed, such as until the next merge. That warning is omitted if a pause
+    # may keep the commit deployed: either the report announces a pause, or the reconcile is unfinished. A cancelled
+    # rollback may have no pause yet, but the run that continues it starts one.
     is_unfinished_reconcile = not is_plan and document["exit"] != Exit.OK
     may_pause = is_unfinished_reconcile or bool(paused_environments(step, Severity.WARNING))
-    closing_notes = duration_note(workspace.worktree.environments[environment], context, may_pause=may_pause)
-    # The second note asks to reject the waiting jobs that would deploy the bad release to later environments, because
-    # a rollback does not stop them. It applies to any plan, and to a reconcile that is a rollback or reports a pause.
-    may_be_rollback = is_plan or inputs.is_rollback or "pause" in section
-    if may_be_rollback:
-        later = later_environments(workspace, environment, process)
-        closing_notes = joined([closing_notes, later_stages_note(later)])
+    closing_note = duration_note(workspace.worktree.environments[environment], context, may_pause=may_pause)
 
     if is_plan:
         note_for_reviewers = plan_note(section["source"], context, is_plan_only=inputs.plan_only)
-        return replace(step, summary=f"{step.summary}\n{note_for_reviewers} {closing_notes}\n")
+        return replace(step, summary=f"{step.summary}\n{note_for_reviewers} {closing_note}\n")
     planned = planned_units(inputs, with_plan_texts=True).get(environment, {})
     waiting = list(waiting_units(section["units"], planned))
     instructions = result_steps(environment, section, waiting, context, planned)
-    summary = f"{step.summary}\n{joined([instructions, closing_notes])}"
+    summary = f"{step.summary}\n{joined([instructions, closing_note])}"
     return replace(step, summary=with_plans(summary, waiting, SUMMARY_LIMIT))

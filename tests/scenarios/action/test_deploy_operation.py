@@ -131,7 +131,6 @@ def test_a_rollback_that_is_approved_late_keeps_the_fix(world, github):
 
     assert (deploy(github, good, "staging"), (world.tmp / "live-staging").read_text()) == (False, "v3\n")
     assert "Re-run all jobs" in summary(github)
-    assert any("`production`, **reject them**" in step.summary for step in github.jobs[-2].steps)
 
 
 @pytest.mark.long

@@ -44,11 +44,6 @@ class Violation(NamedTuple):
     check: Check
     detail: str
 
-    @property
-    def is_accepted(self) -> bool:
-        """A job does not check earlier stages again after its review, so the team must reject it."""
-        return self.check is Check.PASSED_ON
-
 
 class Checker(ABC):
     """The base of an oracle. `live` has each environment's resources."""

@@ -101,7 +101,7 @@ class Result:
 
     @property
     def holds(self) -> bool:
-        return not self.error and all(violation.is_accepted for violation in self.violations)
+        return not self.error and not self.violations
 
     def describe(self, *, trace: bool) -> str:
         words = [self.variant, *self.steps] if self.variant else self.steps
@@ -111,8 +111,7 @@ class Result:
         lines = [f"{'holds' if self.holds else 'FAILS'} {self.history}: '{' '.join(words)}' {counts}"]
         for violation, number in self.violations.items():
             step = [*self.steps, *self.settling][number - 1]
-            note = " (accepted)" if violation.is_accepted else ""
-            lines.append(f"  {violation.check}{note} at step {number} ({step}): {violation.detail}")
+            lines.append(f"  {violation.check} at step {number} ({step}): {violation.detail}")
         if trace:
             lines += self.log.trace
         return "\n".join([*lines, *self.error.splitlines()])

@@ -236,9 +236,7 @@ class Oracle(Checker):
         if (name, value) in self._rolled_back[job.environment]:
             self._check(Check.RETURNED, self._is_informed(job, job.environment), detail)
         elif (name, value) in self._rolled_back["dev"]:
-            was_waiting = "dev" in job.overtaken
-            check = Check.PASSED_ON if was_waiting else Check.RETURNED
-            self._check(check, self._is_informed(job, "dev"), f"{detail}, which was rolled back in dev")
+            self._check(Check.PASSED_ON, self._is_informed(job, "dev"), f"{detail}, which was rolled back in dev")
 
     def _check_production(self, job: Deployment, name: str, value: str | None) -> None:
         detail = f"prod got {name} = {value}"

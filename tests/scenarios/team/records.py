@@ -92,7 +92,5 @@ class Deployment:
     """Whether that person entered digests or allowed teardowns."""
     is_deliberate: bool = False
     """Whether that person wants `main` deployed in spite of any rollback."""
-    overtaken: frozenset[str] = frozenset()
-    """The environments that other runs have changed or rolled back since this run started."""
     planned: Resources = field(default_factory=dict)
     """The resources when the run started."""

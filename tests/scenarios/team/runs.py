@@ -64,7 +64,6 @@ class Runs(Scheduler):
             advice=run.advice if environment == run.environment else texts.about_shared_pauses(run.advice),
             approves=run.approves,
             is_deliberate=run.is_deliberate,
-            overtaken=frozenset((origin or run).overtaken),
             planned=run.planned[environment].resources,
         )
 

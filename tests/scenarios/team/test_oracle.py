@@ -210,13 +210,10 @@ def test_a_rollback_keeps_the_newest_secret(oracle, token, expected):
     assert violated(oracle) == expected
 
 
-@pytest.mark.parametrize(
-    ("overtaken", "expected", "is_accepted"), [({"dev"}, "passed-on", True), (set(), "returned", False)]
-)
-def test_only_a_job_that_already_waited_may_pass_on_what_dev_rolled_back(oracle, overtaken, expected, is_accepted):
+def test_production_must_not_get_what_dev_rolled_back(oracle):
     roll_back_release(oracle)
-    deploy(oracle, RELEASE, "prod", overtaken=overtaken)
-    assert (violated(oracle), oracle.violations[0].is_accepted) == (expected, is_accepted)
+    deploy(oracle, RELEASE, "prod")
+    assert violated(oracle) == "passed-on"
 
 
 @pytest.mark.parametrize(("review", "expected"), [("+ Add notes", "overruled"), ("+ Release v1", "")])
