@@ -19,13 +19,13 @@ from nyl.engine.prepare.states.states import States
 from nyl.engine.resolution.positions import SourceAncestry, read_latest_position
 from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.rules.promotions.stages import earlier_stages
+from nyl.engine.rules.rollbacks.pause_progress import deployed_commits
 from nyl.engine.rules.rollbacks.pauses import contains
 from nyl.engine.rules.rollbacks.stage_messages import StageStop, unchecked_stage_warning
 from nyl.engine.rules.rollbacks.stage_rollbacks import (
     LaterStage,
     PausedStage,
     StageRollback,
-    deployed_commits,
     paused_stage,
     rolled_back_units,
     stops_stage,

@@ -29,7 +29,18 @@ def resources(world: World) -> list[int]:
 def test_a_rollback_that_waits_stops_production(released: World, options) -> None:
     released.nyl("rollback", "-e", "staging", "--yes", *options, exits=2)
     assert "NYL-STAGE-ROLLED-BACK" in released.reconcile("-e", "prod", exits=2).codes
+
+    released.write("README.md", "An edit\n").commit()
+    released.reconcile("-e", "staging", exits=2)
+    assert "NYL-STAGE-ROLLED-BACK" in released.reconcile("-e", "prod", exits=2).codes
     assert resources(released) == [2, 1]
+
+
+def test_a_person_withdraws_a_rollback_that_waits(released: World) -> None:
+    released.nyl("rollback", "-e", "staging", "--yes", exits=2)
+    released.reconcile("-e", "staging", "--end-rollback")
+    released.reconcile("-e", "prod")
+    assert resources(released) == [2, 2]
 
 
 def test_a_declined_return_to_an_older_commit_starts_no_pause(released: World) -> None:

@@ -17,12 +17,13 @@ approved so late that it would replace a newer deployment.
 
 | Event | The pause |
 | --- | --- |
-| `--source v1`, even if the run fails after it changed something | Starts |
+| `--source v1`, even if its units wait or fail | Starts |
 | `--source` with v1 again, with an unmerged hotfix, or with an even older commit | Remains |
 | The re-run of a job that was planned before the rollback | Remains, because the job is stopped |
 | A deployment of v2, a later commit of the branch or its tip | Ends, unless --unit leaves changes undeployed |
 | A run without changes in a checkout of the hotfix | Remains |
 | A revert that leaves nothing to deploy | Ends, unless a held unit has a pending change |
+| A merge without changes, while the rollback has restored no unit | Remains, because the job is stopped |
 """
 
 from typing import Protocol
@@ -129,16 +130,16 @@ def returns_to_source(before: SourcePosition, move: Move, ancestry: Ancestry) ->
     return move.is_pinned or ancestry.is_merged(move.commit)
 
 
-def stops_run(pause: Pause | None, *, has_work: bool, promotion_sequence: int) -> bool:
+def stops_run(pause: Pause | None, *, undoes_rollback: bool, promotion_sequence: int) -> bool:
     """Return whether a pause stops a run that no person has allowed.
 
-    `has_work` is whether the run has changes to deploy, including those of held units. `promotion_sequence` is the
-    number of the newest promotion.
+    A run `undoes_rollback` if it has changes to deploy, including those of held units, or if the rollback has yet to
+    restore a unit. `promotion_sequence` is the number of the newest promotion.
     """
     if pause is None:
         return False
     is_new_promotion = promotion_sequence > pause.promotion_sequence
-    return has_work and not is_new_promotion
+    return undoes_rollback and not is_new_promotion
 
 
 def is_overtaken(commit: str, planned_against: str, deployed: str) -> bool:

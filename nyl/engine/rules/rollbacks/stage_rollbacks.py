@@ -13,8 +13,8 @@ from collections.abc import Iterable, Iterator, Mapping, Set
 from msgspec import Struct
 
 from nyl.engine.rules.executions.rollback_holds import has_restored_version, is_rolled_back_unit
-from nyl.engine.rules.resources.attempts import last_success
-from nyl.engine.rules.rollbacks.pauses import Ancestry, contains, has_removed_changes, is_rolled_back
+from nyl.engine.rules.rollbacks.pause_progress import restored_units, units_with_undone_release
+from nyl.engine.rules.rollbacks.pauses import Ancestry, contains, has_removed_changes
 from nyl.state.model.documents import DesiredUnit, Hold, ObservedUnit, Pause
 from nyl.state.model.snapshot import StateSnapshot
 
@@ -65,32 +65,26 @@ class LaterStage(Struct, frozen=True):
     """The environment's own pause."""
 
 
-def deployed_commits(snapshot: StateSnapshot) -> dict[str, str]:
-    """Return the commit of each unit's last successful execution."""
-    successes = {name: last_success(each, snapshot.observed.get(name)) for name, each in snapshot.desired.items()}
-    return {name: success.source_commit for name, success in successes.items() if success}
-
-
 def paused_stage(stage: str, pause: Pause, snapshot: StateSnapshot, ancestry: Ancestry) -> PausedStage:
     """Describe the pause of a stage whose state is `snapshot`."""
-    receipts = {name: each.receipt for name, each in snapshot.observed.items() if each.receipt}
-    restored = {name for name, receipt in receipts.items() if receipt.finished_at >= pause.at}
-    deployed = deployed_commits(snapshot)
-    undone_commits = {commit for commit in set(deployed.values()) if is_rolled_back(commit, pause, ancestry)}
-    unrestored = {name for name, commit in deployed.items() if commit in undone_commits}
-    return PausedStage(stage, pause, frozenset(restored | unrestored))
+    units = restored_units(pause, snapshot) | units_with_undone_release(pause, snapshot, ancestry)
+    return PausedStage(stage, pause, frozenset(units))
 
 
 def rolled_back_units(
     stage: str, desired: Mapping[str, DesiredUnit], observed: Mapping[str, ObservedUnit]
 ) -> Iterator[RolledBackUnit]:
-    """Yield a stage's rolled-back units. One without a pending change is omitted, because its source was reverted."""
+    """Yield a stage's rolled-back units, except those whose source has been reverted to the restored version."""
     for name, document in desired.items():
         hold = document.hold
-        if hold is None or hold.pending is None or not is_rolled_back_unit(document):
+        if hold is None or not is_rolled_back_unit(document):
             continue
-        restored = document.source_commit if has_restored_version(document, observed.get(name)) else None
-        yield RolledBackUnit(stage, name, hold, hold.pending.source_commit, restored)
+        if not has_restored_version(document, observed.get(name)):
+            # While the unit still runs the broken version, the source may have no pending change.
+            removed = hold.pending or document
+            yield RolledBackUnit(stage, name, hold, removed.source_commit, restored_commit=None)
+        elif hold.pending is not None:
+            yield RolledBackUnit(stage, name, hold, hold.pending.source_commit, document.source_commit)
 
 
 def stops_stage(rollback: StageRollback, run: LaterStage, ancestry: Ancestry) -> bool:

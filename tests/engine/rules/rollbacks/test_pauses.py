@@ -110,11 +110,11 @@ def test_an_ordinary_run_reads_no_history():
 )
 def test_a_pause_stops_work_until_there_is_a_promotion(has_work, sequence, stops):
     pause = pause_after("v3 v2:source v1:source")
-    assert stops_run(pause, has_work=has_work, promotion_sequence=sequence) is stops
+    assert stops_run(pause, undoes_rollback=has_work, promotion_sequence=sequence) is stops
 
 
 def test_no_run_stops_without_a_pause():
-    assert not stops_run(None, has_work=True, promotion_sequence=0)
+    assert not stops_run(None, undoes_rollback=True, promotion_sequence=0)
 
 
 @pytest.mark.parametrize(("deployed", "expected"), [("v1", False), ("v2", False), ("v3", True)])

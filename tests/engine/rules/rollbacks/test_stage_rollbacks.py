@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from nyl.engine.rules.rollbacks.pause_progress import is_waiting_to_start
 from nyl.engine.rules.rollbacks.stage_rollbacks import (
     LaterStage,
     PausedStage,
@@ -66,6 +67,7 @@ def test_a_pause_concerns_the_restored_units_and_those_that_still_run_the_releas
     [
         pytest.param(HOLD, AFTER, ["v1"], id="finished"),
         pytest.param(HOLD, BEFORE, [None], id="unfinished"),
+        pytest.param(Hold("operator", NOW, "Bug", restores="state"), BEFORE, [None], id="unfinished, after a merge"),
         pytest.param(Hold("operator", NOW, "Bug", restores="state"), AFTER, [], id="reverted"),
         pytest.param(Hold("operator", NOW, "Debugging", pending=PendingChange("v2")), AFTER, [], id="a person's hold"),
         pytest.param(None, AFTER, [], id="no hold"),
@@ -74,3 +76,18 @@ def test_a_pause_concerns_the_restored_units_and_those_that_still_run_the_releas
 def test_a_unit_counts_while_a_rollback_holds_back_its_change(hold, last, restored):
     state = snapshot((desired(source_commit="v1", hold=hold), observed(receipt=last)))
     assert [each.restored_commit for each in rolled_back_units("staging", state.desired, state.observed)] == restored
+
+
+@pytest.mark.parametrize(
+    ("commit", "spec", "other", "is_waiting"),
+    [
+        ("v2", {}, BEFORE, True),
+        ("v2", {}, AFTER, False),
+        ("v1", {}, BEFORE, False),
+        ("v2", {"forwardOnly": True}, BEFORE, False),
+    ],
+)
+def test_a_rollback_waits_to_start_until_it_has_restored_a_unit(commit, spec, other, is_waiting):
+    db = (desired(source_commit=commit, spec=spec), observed(receipt=BEFORE))
+    state = snapshot(db, (desired("app", source_commit="v1"), observed("app", receipt=other)))
+    assert is_waiting_to_start(PAUSE, state, ANCESTRY) is is_waiting
