@@ -4,6 +4,7 @@ from base64 import b64encode
 
 import pytest
 
+from tests.scenarios.action.test_approved_stops import printed_digests
 from tests.support.actions.events import REPOSITORY
 from tests.support.actions.hosting import Hosting
 from tests.support.kubernetes.github import kubeconfig_setup, serve_to_argocd
@@ -46,7 +47,7 @@ def test_one_teams_failed_rollout_and_its_rollback_do_not_stop_the_other_team(gi
     assert not _ship(github, "payments", "v3")
     assert _versions(argocd) == {"payments": ["v1", "v1"], "search": ["v3", "v3"]}
 
-    assert github.dispatch("nyl-approve", environment="payments-staging"), github.log
+    assert github.dispatch("nyl-approve", environment="payments-staging", digests=printed_digests(github)), github.log
     assert _versions(argocd) == {"payments": ["v3", "v3"], "search": ["v3", "v3"]}
 
 

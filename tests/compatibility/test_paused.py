@@ -9,6 +9,7 @@ import pytest
 
 from tests.compatibility.record_paused import declare_app
 from tests.compatibility.snapshot import FIXTURE, PREVIOUS, restore, since
+from tests.scenarios.action.test_approved_stops import printed_digests
 from tests.support.actions.hosting import Hosting
 from tests.support.servers.git_host import serve_git_host
 from tests.support.worlds.world import World
@@ -59,7 +60,7 @@ def test_a_merged_fix_waits_for_nyl_approve(world: World, github: Hosting) -> No
     assert "NYL-ENVIRONMENT-PAUSED" in github.log
     assert world.ran() == []
 
-    assert github.dispatch("nyl-approve", environment="dev"), github.log
+    assert github.dispatch("nyl-approve", environment="dev", digests=printed_digests(github)), github.log
     assert world.ran() == ["app", "v3"]
     assert reported_pause(world) is None
 

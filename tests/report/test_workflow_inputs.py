@@ -131,6 +131,7 @@ def test_a_plan_that_undoes_a_rollback_names_the_entry_that_ends_the_pause() -> 
     form = "the `nyl-approve` workflow with `environment: dev`, `digests: pause:run`"
     assert hint(alert.fix, "nyl-approve", "environment digests") == f"merge a fix or a revert, then run {form}"
     assert alert.fix == "merge a fix or a revert, then run `nyl reconcile -e dev --end-rollback`"
+    assert hint(alert.fix, "nyl-plan", "") == f"{alert.fix} (or deploy with the action's `approve: pause:run`)"
 
 
 def test_a_deployment_that_passes_a_freeze_is_said_to_include_the_waiting_changes() -> None:

@@ -137,9 +137,10 @@ def test_resuming_after_a_rollback_passes_despite_other_drift(world, github):
     world.reconcile(exits=2)
     world.reconcile("--source", "HEAD~", "--no-destroy", exits=2)
     consumer(world, "v3").commit()
-    assert "pause" in world.plan(exits=None).environment()
+    pause = world.plan(exits=None).environment()["pause"]["run"]
 
-    assert (github.dispatch("nyl-approve", environment="dev"), versions(world)) == (True, ["v3", "v3"]), github.log
+    passed = github.dispatch("nyl-approve", environment="dev", digests=f"pause:{pause}")
+    assert (passed, versions(world)) == (True, ["v3", "v3"]), github.log
 
 
 @pytest.mark.long

@@ -272,8 +272,8 @@ def test_with_a_selector_each_environment_needs_its_own_review(world, start):
 
 
 @long
-@pytest.mark.parametrize(("plan", "resumes"), [("same job", False), ("earlier job", True)])
-def test_a_reviewer_ends_a_pause_only_with_an_earlier_jobs_plan(world, start, plan, resumes):
+@pytest.mark.parametrize("plan", ["same job", "earlier job"])
+def test_the_printed_entry_ends_a_pause_but_a_reviewer_does_not(world, start, plan):
     world.unit("app", idempotent=True)
     github = start(workflow(plan, on_pause="stop"), reviewed=("dev",))
     good = world.git("rev-parse", "HEAD")
@@ -282,4 +282,5 @@ def test_a_reviewer_ends_a_pause_only_with_an_earlier_jobs_plan(world, start, pl
     world.reconcile("--source", good)
     world.forget().write("README.md", "").commit(push=False)
 
-    assert (github.merge(), world.ran()) == (resumes, ["app"] * resumes), github.log
+    assert (github.merge(), world.ran()) == (False, [])
+    assert (github.dispatch("deploy", approve=printed_approval(github)), world.ran()) == (True, ["app"]), github.log

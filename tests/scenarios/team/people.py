@@ -163,7 +163,7 @@ class People:
             form = form | {"revision": commit.sha}
         if form.get("unit", "").startswith("<"):
             form = form | {"unit": "app"}  # No other unit has a secret.
-        event = events.workflow_dispatch(self.project.tip.sha, **form)
+        event = events.workflow_dispatch(self.project.tip.sha, workflow=workflow, **form)
         self.runs.start(Run(workflow, event, commit, advice, is_deliberate=self.is_settling, is_repair=is_repair))
 
     def _comment(self, pull: Pull) -> str:
