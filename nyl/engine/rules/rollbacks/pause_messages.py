@@ -19,7 +19,7 @@ from nyl.project.resources import Environment, EnvironmentSource
 from nyl.state.model.documents import DesiredUnit, Pause
 
 # These phrases are public so that the report of a GitHub job can recognize and reword them.
-APPROVE_JOB = Phrase("approve it as that job's summary explains")
+APPROVE_JOB = Phrase("end the pause as that job's summary explains")
 RERUN_JOBS = Phrase("choose `Re-run all jobs`")
 """How to plan again in a workflow. The report of a rollback rewords this, because a rollback must be started again."""
 
@@ -115,7 +115,7 @@ def resume_step(environment: Environment, retry: CommandLine | None = None) -> s
     """Return how to end a pause. For an environment that follows a branch, the step reads:
 
     In a terminal:   merge a fix or a revert, then run `nyl reconcile -e prod --end-rollback`
-    In a workflow:   merge a fix or a revert; if its job stops, approve it as that job's summary explains
+    In a workflow:   merge a fix or a revert; if its job stops, end the pause as that job's summary explains
 
     `retry` replaces that command.
     """
