@@ -70,6 +70,12 @@ class TestStops:
         staged.reconcile(*BOTH, exits=2)
         assert order(staged) == ["production"]
 
+    def test_a_pending_teardown_stops_nothing(self, staged: World) -> None:
+        staged.unit("cache", teardown=["true"]).commit()
+        staged.reconcile(*BOTH)
+        release(staged.remove("units/cache.yaml"), ": v2").reconcile(*BOTH, exits=2)
+        assert order(staged) == ["staging", "production"]
+
     def test_drift_stops_nothing(self, world: World) -> None:
         declared(world, "staging", "production").environment("staging", driftRepair="manual")
         release(world.unit("other", idempotent=True, verify=["sh", "-c", "exit 2"])).reconcile(*BOTH)

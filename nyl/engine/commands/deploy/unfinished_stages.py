@@ -1,13 +1,13 @@
 """Find the earlier stage that keeps one `nyl reconcile` from deploying a later one.
 
 Suppose that `nyl reconcile -e staging -e prod` runs `staging`, where a test fails or a change waits. `prod` would then
-deploy a commit that `staging` has not tested. Drift in `staging` stops nothing. A hold stops `prod` only if that
-environment would deploy the held change, as `engine/rules/promotions/overtaking.py` describes.
+deploy a commit that `staging` has not tested. Drift or a pending teardown in `staging` stops nothing. A hold stops
+`prod` only if that environment would deploy the held change, as
+`engine/rules/promotions/overtaking.py` describes.
 """
 
 from collections.abc import Mapping
 
-from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
@@ -43,11 +43,10 @@ def _share_release(invocation: Invocation, stage: str, name: str) -> bool:
 
 def _has_unfinished_change(report: EnvironmentReport) -> bool:
     remaining = report.without_waiting_repairs().without_holds()
-    # The teardown of `staging/db` waits until `prod/app` is gone, so `prod` must run. A second pass then finishes it.
-    if any(each.code is Code.TEARDOWN_HAS_DEPENDENTS for each in report.diagnostics):
-        rows = tuple(row for row in remaining.units if row.verdict is not Result.PENDING_TEARDOWN)
-        remaining = replace(remaining, units=rows)
-    return remaining.exit is not Exit.OK
+    # A teardown comes after every test, and needs consent in each environment. That of `shared/db` may even have to
+    # wait until `prod` has stopped using it.
+    rows = tuple(row for row in remaining.units if row.verdict is not Result.PENDING_TEARDOWN)
+    return replace(remaining, units=rows).exit is not Exit.OK
 
 
 def _would_overtake_hold(invocation: Invocation, report: EnvironmentReport, name: str) -> bool:

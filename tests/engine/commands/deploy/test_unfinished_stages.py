@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from nyl.core.codes import Code
-from nyl.core.diagnostics import Diagnostic, NylError, Severity
+from nyl.core.diagnostics import NylError
 from nyl.core.exits import Exit
 from nyl.engine.commands.deploy.unfinished_stages import unfinished_stage
 from nyl.engine.model.results import EnvironmentReport, HeldUnit, Result, UnitReport
@@ -17,8 +17,8 @@ from tests.engine.builders import NOW, desired, environment, snapshot
 FAILED = EnvironmentReport.failed("staging", NylError(Code.ENVIRONMENT_FROZEN, "Frozen", "wait"))
 
 
-def result(verdict, *diagnostics, **fields):
-    return EnvironmentReport("staging", (UnitReport("db", "Command", verdict, **fields),), diagnostics=diagnostics)
+def result(verdict, **fields):
+    return EnvironmentReport("staging", (UnitReport("db", "Command", verdict, **fields),))
 
 
 def stops(report, stage="staging", commit="v2", hold=None, **prod):
@@ -35,9 +35,7 @@ def stops(report, stage="staging", commit="v2", hold=None, **prod):
     return unfinished_stage(invocation, "prod", {stage: report}) == stage
 
 
-@pytest.mark.parametrize(
-    "verdict", [Result.FAILED, Result.UNCERTAIN, Result.AWAITING_APPROVAL, Result.BLOCKED, Result.PENDING_TEARDOWN]
-)
+@pytest.mark.parametrize("verdict", [Result.FAILED, Result.UNCERTAIN, Result.AWAITING_APPROVAL, Result.BLOCKED])
 def test_a_unit_that_fails_or_waits_stops_the_later_stage(verdict):
     assert stops(result(verdict))
 
@@ -49,11 +47,10 @@ def test_an_error_stops_only_a_later_stage_that_deploys_the_same_merge():
     assert not stops(FAILED, source=EnvironmentSource(promotion_path="release"))
 
 
-def test_success_drift_and_a_teardown_that_waits_for_a_consumer_stop_nothing():
-    has_dependents = Diagnostic(Code.TEARDOWN_HAS_DEPENDENTS, "In use", "wait", Severity.WARNING)
+def test_success_drift_and_a_pending_teardown_stop_nothing():
     assert not stops(result(Result.EXECUTED))
     assert not stops(result(Result.DRIFTED, only_drift_waits=True))
-    assert not stops(result(Result.PENDING_TEARDOWN, has_dependents))
+    assert not stops(result(Result.PENDING_TEARDOWN))
 
 
 def test_a_hold_stops_only_a_change_that_the_later_stage_would_deploy():
