@@ -3,6 +3,9 @@
 Suppose that `staging` was rolled back from v2, and that `prod` is about to deploy v2. Its state shows the pause. If
 `staging` has since deployed the fix v3, the job of v2 is late, and only the state's history shows the rollback.
 
+After `nyl rollback --unit cart`, a person merges the fix, and then resumes `cart`. Until that fix is deployed, no hold
+stops the job of an older commit. Such a late job therefore also reads its own environment's history.
+
 Only a run with changes reads these states.
 """
 
@@ -25,12 +28,14 @@ from nyl.engine.rules.rollbacks.stage_messages import StageStop, unchecked_stage
 from nyl.engine.rules.rollbacks.stage_rollbacks import (
     LaterStage,
     PausedStage,
+    RolledBackUnit,
     StageRollback,
     paused_stage,
     rolled_back_units,
     stops_stage,
 )
 from nyl.engine.rules.runs.ledger import Ledger
+from nyl.engine.run.newer_tip import NewerTip
 from nyl.engine.run.own_inputs import OwnInputs
 from nyl.project.resources import Environment
 from nyl.state.model.commit_message import OPERATION
@@ -52,22 +57,23 @@ class EarlierStages(Struct, frozen=True):
 
 
 def check_earlier_stages(
-    states: States, own: OwnInputs, resolver: Resolver, changing: Set[str], pause: Pause | None
+    states: States, own: OwnInputs, resolver: Resolver, changing: Set[str], pause: Pause | None, tip: NewerTip | None
 ) -> EarlierStages:
-    """Return the rollbacks that stop a run. `changing` has its units with work, and `pause` is its own pause."""
+    """Return the rollbacks that stop a run.
+
+    `changing` has its units with work, and `pause` is its own pause. `tip` is None unless the branch has moved on.
+    """
     prepared = own.prepared
     outdated = {name for name in changing if not _repeats_execution(name, resolver)}
     if not outdated or not _follows_branch(prepared):
         return EarlierStages()
     project = states.workspace.worktree
     stages = earlier_stages(project, prepared.name, dict.fromkeys(project.declared, frozenset[str]()))
-    if not stages:
-        return EarlierStages()
-
-    check = _Check(states, own, resolver.ledger, outdated, pause)
+    read = states.read_all(project.declared[stage] for stage in stages) if stages else {}
+    check = _Check(states, own, resolver.ledger, outdated, pause, tip)
     stops: list[StageStop] = []
     errors = {}
-    for name, state in states.read_all(project.declared[stage] for stage in stages).items():
+    for name, state in read.items():
         if isinstance(state, NylError):
             errors[name] = state
             continue
@@ -76,7 +82,8 @@ def check_earlier_stages(
         except NylError as error:
             errors[name] = error
     warnings = tuple(unchecked_stage_warning(prepared.name, name, error) for name, error in errors.items())
-    return EarlierStages(_without_consumers(states.workspace, prepared.name, stops), warnings)
+    own_stops = check.resumed_units(prepared.environment, states.store(prepared.environment), resolver.ledger.snapshot)
+    return EarlierStages((*_without_consumers(states.workspace, prepared.name, stops), *own_stops), warnings)
 
 
 class _Check(Struct, frozen=True, dict=True):
@@ -87,6 +94,7 @@ class _Check(Struct, frozen=True, dict=True):
     ledger: Ledger
     outdated: Set[str]
     pause: Pause | None
+    tip: NewerTip | None
 
     @cached_property
     def _run(self) -> LaterStage:
@@ -106,11 +114,22 @@ class _Check(Struct, frozen=True, dict=True):
             return stops
         is_late = position.commit is not None and ancestry.is_older(self.own.prepared.source.commit, position.commit)
         if not is_late:
-            return []
+            return self.resumed_units(stage, store, snapshot)
         for rollback in _past_rollbacks(store, snapshot, self._run, ancestry):
             if stops_stage(rollback, self._run, ancestry):
                 return [StageStop(rollback, newer_commit=position.commit)]
         return []
+
+    def resumed_units(self, stage: Environment, store: StateStore, snapshot: StateSnapshot) -> list[StageStop]:
+        """Return the units that were resumed for a fix which is not deployed yet, and which the run's commit lacks."""
+        if self.tip is None:
+            return []
+        ancestry = SourceAncestry(self.states.workspace, stage.source)
+        units = (
+            each for each in _past_rollbacks(store, snapshot, self._run, ancestry) if isinstance(each, RolledBackUnit)
+        )
+        unfixed = (each for each in units if self.tip.may_change(each.unit) and stops_stage(each, self._run, ancestry))
+        return [StageStop(each, newer_commit=self.tip.commit) for each in unfixed]
 
 
 def _repeats_execution(name: str, resolver: Resolver) -> bool:

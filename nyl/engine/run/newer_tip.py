@@ -169,9 +169,13 @@ class NewerTip:
         if self._tip_error is not None:
             return self.deletion_refusal
         # The tip may keep a resource that this commit would delete or replace, and its data would be lost.
-        if self._differs_at_tip(UnitAddress(unit, self._environment)):
+        if self.may_change(unit):
             return self._refusal_because_tip(f"differs from {self._source} in this unit or its producers")
         return ""
+
+    def may_change(self, unit: str) -> bool:
+        """Return whether the tip changes a unit or a producer that it reads, or cannot be compared."""
+        return self._differs_at_tip(UnitAddress(unit, self._environment))
 
     def _refusal_because_tip(self, reason: str) -> str:
         return f"it waits for the run of the newer commit {self.commit}, which {reason}"

@@ -249,7 +249,7 @@ def test_a_late_job_stops_even_after_the_fix_but_the_fix_passes(staged: World, o
     staged.reconcile("-e", "staging")
 
     staged.forget()
-    assert "has since deployed" in stop_of(staged.reconcile("-e", "prod", exits=2, cwd=with_bug))["message"]
+    assert "That rollback has ended" in stop_of(staged.reconcile("-e", "prod", exits=2, cwd=with_bug))["message"]
     staged.reconcile("-e", "prod", cwd=with_fix)
     assert staged.ran() == ["cart"]
 
@@ -268,3 +268,35 @@ def test_a_producer_deploys_the_fix_that_its_rolled_back_consumer_needs(world: W
     world.forget().unit("net", writes={"id": "2"}, **shared).commit()
     world.reconcile("-e", "shared")
     assert world.ran() == ["net"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("environment", ["staging", "prod"])
+def test_a_late_job_stops_between_the_resume_and_the_deployment_of_the_fix(staged: World, environment: str) -> None:
+    roll_back_staging(staged, "--unit", "cart")
+    with_bug = staged.clone("with-bug", "--depth=1")
+    release(staged, "fix")
+    with_fix = staged.clone("with-fix", "--depth=1")
+    staged.nyl("resume", "-e", "staging", "--unit", "cart")
+    release(staged, "v2", "mail")
+
+    stop_of(staged.plan("-e", environment, cwd=with_bug))
+    stop_of(staged.reconcile("-e", environment, exits=2, cwd=with_bug))
+    staged.reconcile("-e", environment, cwd=with_fix)
+    assert staged.ran() == ["cart"]
+
+
+@pytest.mark.long
+def test_the_command_that_ends_one_pause_keeps_that_of_another_stage(staged: World) -> None:
+    release(staged, "bug")
+    staged.reconcile("-e", "staging", "-e", "prod")
+    staged.nyl("rollback", "-e", "prod", "--yes")
+    release(staged, "bug", "mail")
+    staged.reconcile("-e", "staging")
+    staged.nyl("rollback", "-e", "staging", "--yes")
+    release(staged, "fix", "mail")
+
+    stopped = staged.reconcile("-e", "staging", "-e", "prod", "--approve", "prod/mail", exits=2)
+
+    assert commands_in(stopped.diagnostics[0]) == [["reconcile", "-e", "staging", "--output", "json", "--end-rollback"]]
+    assert "prod was rolled back" in stop_of(stopped)["message"]

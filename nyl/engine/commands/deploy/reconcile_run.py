@@ -58,6 +58,7 @@ from nyl.engine.removal.teardowns.teardowns import Teardowns
 from nyl.engine.resolution.producers import UpstreamOutcome
 from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.resolution.source_checks import check_source
+from nyl.engine.rules.advice.repeat_commands import for_one_environment
 from nyl.engine.rules.advice.run_options import RunOptions
 from nyl.engine.rules.executions.run_rules import RunRules
 from nyl.engine.rules.plans.approvals import Approvals
@@ -455,7 +456,7 @@ class ReconcileRun(Run):
             work.limits,
         )
         tip_warnings = () if newer_tip is None else newer_tip.warnings
-        pausing = self._check_pause(work)
+        pausing = self._check_pause(work, newer_tip)
 
         # These two steps change the units' decisions. They come last, because the checks above need the initial ones.
         review = self._stop_unwanted_work(work, newer_tip)
@@ -500,16 +501,17 @@ class ReconcileRun(Run):
         )
         return TeardownAgenda(Teardowns(work.removals, checks, ledger, self._request.deletions.scope), runner)
 
-    def _check_pause(self, work: _Resolved) -> PauseChange:
+    def _check_pause(self, work: _Resolved, newer_tip: NewerTip | None) -> PauseChange:
         """Return how the run changes the environment's pause. Raises NylError if it must stop instead."""
         prepared = self._prepared
         author = self._transaction.identity.name
         states = self._invocation.states
-        change = pause_change(states, work.own_inputs, work.resolver, work.removals, work.limits, author)
-        if self._unfinished_stage is not None and change.changing:
-            raise unfinished_stage_error(self._name, self._unfinished_stage, _continuing_command(prepared, self._only))
+        change = pause_change(states, work.own_inputs, work.resolver, work.removals, work.limits, newer_tip, author)
+        request = self._request
+        if request.typed is not None:
+            request = replace(request, typed=for_one_environment(request.typed, self._name, self._invocation.order))
         try:
-            change.check(prepared, self._request)
+            change.check(prepared, request)
         except NylError as error:
             # A leaked password must be replaceable without deploying the changes that are stopped.
             if work.rotations is not None and change.stops_release(prepared):
@@ -517,6 +519,9 @@ class ReconcileRun(Run):
                     work.resolver.resolutions, work.resolver.ledger, is_stopped=True
                 )
             raise
+        # This comes after the environment's own stops, which would remain once the earlier stage has finished.
+        if self._unfinished_stage is not None and change.changing:
+            raise unfinished_stage_error(self._name, self._unfinished_stage, _continuing_command(prepared, self._only))
         self._check_hotfix_removal(work, change)
         return change
 

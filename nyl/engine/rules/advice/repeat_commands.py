@@ -14,8 +14,32 @@ An environment that gets its commit from promotions is rolled back by a new prom
 from collections.abc import Sequence
 
 from nyl.core.sentences import CommandLine, command
+from nyl.core.structs import replace
 from nyl.project.resources import Environment
 from nyl.state.model.snapshot import StateSnapshot
+
+_UNIT_OPTIONS = ("unit", "approve", "allow-teardown-of")
+"""The options whose values can name a unit as `ENVIRONMENT/UNIT`."""
+
+
+def for_one_environment(typed: CommandLine, environment: str, selected: Sequence[str]) -> CommandLine:
+    """Limit a reconcile of the `selected` environments to one of them.
+
+    A fix that added --end-rollback to `-e staging -e prod` would also end a rollback of `prod` that has no fix yet.
+    """
+    of_others = tuple(f"{name}/" for name in selected if name != environment)
+    if not of_others:
+        return typed
+
+    def is_kept(option: str, value: str | None) -> bool:
+        names_other_unit = option in _UNIT_OPTIONS and (value or "").startswith(of_others)
+        return not names_other_unit and option not in ("selector", "group")
+
+    limited = replace(
+        typed, environments=(environment,), options=tuple(each for each in typed.options if is_kept(*each))
+    )
+    # Without any --unit, the command would run every unit.
+    return typed if typed.has("unit") and not limited.has("unit") else limited
 
 
 def redeploy_command(environment: Environment, snapshot: StateSnapshot) -> CommandLine | None:

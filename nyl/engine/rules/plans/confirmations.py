@@ -81,6 +81,8 @@ def without_waiting_warnings(report: Report, question: Question) -> Report:
         # The answer decides whether a pause remains, and whether the later stages follow.
         if diagnostic.code in (Code.ENVIRONMENT_PAUSED, Code.STAGE_UNFINISHED):
             return False
+        if diagnostic.code is Code.STAGE_ROLLED_BACK and question.pauses:
+            return False
         if (diagnostic.environment, diagnostic.unit) in other_unfinished:
             return False
         return not question.replaces(diagnostic)

@@ -21,7 +21,7 @@ class StageStop(Struct, frozen=True):
 
     rollback: StageRollback
     newer_commit: str | None = None
-    """If the rollback has ended, the stage's deployed commit. The run is then a late job for an older one."""
+    """If the rollback has ended, a commit that has its fix. The run is then a late job for an older one."""
 
 
 def describe_stage_stops(stops: Sequence[StageStop]) -> str:
@@ -71,7 +71,7 @@ def _describe(stop: StageStop) -> str:
         description = describe_rollback(rollback.stage, rollback.pause)
     if stop.newer_commit is None:
         return description
-    return f"{description} {rollback.stage} has since deployed the newer commit {stop.newer_commit[:12]}."
+    return f"{description} That rollback has ended in favour of the newer commit {stop.newer_commit[:12]}."
 
 
 def _fix(environment: str, stops: Sequence[StageStop], anyway: CommandLine) -> str:
