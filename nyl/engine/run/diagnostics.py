@@ -220,7 +220,8 @@ def _pause_warnings(finished: FinishedRun, pause_after_run: Pause | None) -> lis
         fix = resume_step(environment) if has_succeeded else f"after the rollback, {source_step(environment.source)}"
         return [pause_warning(environment.name, pause_after_run, fix)]
     ended_pause = finished.pausing.before.pause
-    if ended_pause is None or not finished.pausing.has_work:
+    # A run that withdraws a waiting rollback has no work, but the later stages may now take the release.
+    if ended_pause is None or not (finished.pausing.has_work or finished.pausing.meets_pause):
         return []
     # The run has undone a rollback, so advise how to roll back again. Passing `deployed` offers `nyl rollback` instead
     # of a reconcile. That command has no --local and may refuse to run after a failure, so these cases omit it.

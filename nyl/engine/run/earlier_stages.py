@@ -9,7 +9,7 @@ stops the job of an older commit. Such a late job therefore also reads its own e
 Only a run with changes reads these states.
 """
 
-from collections.abc import Iterator, Set
+from collections.abc import Set
 from functools import cached_property
 
 from msgspec import Struct
@@ -17,17 +17,17 @@ from msgspec import Struct
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.engine.model.unit_graph import cycle_of
 from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.history.unit_versions import UnitVersions
+from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.prepare.states.states import States
 from nyl.engine.resolution.positions import SourceAncestry, read_latest_position
 from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.rules.promotions.stages import earlier_stages
 from nyl.engine.rules.rollbacks.pause_progress import deployed_commits
-from nyl.engine.rules.rollbacks.pauses import contains
 from nyl.engine.rules.rollbacks.stage_messages import StageStop, unchecked_stage_warning
 from nyl.engine.rules.rollbacks.stage_rollbacks import (
     LaterStage,
-    PausedStage,
     RolledBackUnit,
     StageRollback,
     paused_stage,
@@ -38,14 +38,11 @@ from nyl.engine.rules.runs.ledger import Ledger
 from nyl.engine.run.newer_tip import NewerTip
 from nyl.engine.run.own_inputs import OwnInputs
 from nyl.project.resources import Environment
-from nyl.state.model.commit_message import OPERATION
 from nyl.state.model.documents import Pause
-from nyl.state.model.paths import FileRole
 from nyl.state.model.snapshot import StateSnapshot
-from nyl.state.storage import codec
 from nyl.state.store import StateStore
 lazy from nyl.engine.prepare.environments.validation import environment_producers
-lazy from nyl.engine.prepare.states.timeline import RevisionReader, Timeline
+lazy from nyl.engine.run.past_rollbacks import past_rollbacks, undone_commit
 
 
 class EarlierStages(Struct, frozen=True):
@@ -115,7 +112,7 @@ class _Check(Struct, frozen=True, dict=True):
         is_late = position.commit is not None and ancestry.is_older(self.own.prepared.source.commit, position.commit)
         if not is_late:
             return self.resumed_units(stage, store, snapshot)
-        for rollback in _past_rollbacks(store, snapshot, self._run, ancestry):
+        for rollback in past_rollbacks(store, snapshot, self._run, ancestry):
             if stops_stage(rollback, self._run, ancestry):
                 return [StageStop(rollback, newer_commit=position.commit)]
         return []
@@ -125,11 +122,31 @@ class _Check(Struct, frozen=True, dict=True):
         if self.tip is None:
             return []
         ancestry = SourceAncestry(self.states.workspace, stage.source)
-        units = (
-            each for each in _past_rollbacks(store, snapshot, self._run, ancestry) if isinstance(each, RolledBackUnit)
-        )
-        unfixed = (each for each in units if self.tip.may_change(each.unit) and stops_stage(each, self._run, ancestry))
-        return [StageStop(each, newer_commit=self.tip.commit) for each in unfixed]
+        rollbacks = past_rollbacks(store, snapshot, self._run, ancestry)
+        resumed = {each.unit: each for each in rollbacks if isinstance(each, RolledBackUnit)}
+        stops = []
+        for unit, rollback in resumed.items():
+            # If the tip has the same version, the person has resumed that one, as after a false alarm.
+            if not stops_stage(rollback, self._run, ancestry) or not self.tip.may_change(unit):
+                continue
+            undone = undone_commit(store, snapshot, unit)
+            if undone is not None and self._has_version_of(undone, unit):
+                stops.append(StageStop(rollback, newer_commit=self.tip.commit))
+        return stops
+
+    def _has_version_of(self, commit: str, unit: str) -> bool:
+        """Return whether the run is known to deploy a unit as another commit declares it."""
+        workspace = self.states.workspace
+        prepared = self.own.prepared
+        # A publication's fix, for example, can be in any file.
+        if unit not in prepared.units or prepared.has_fingerprint(unit):
+            return False
+        if not SourceRemote(workspace).has_commit(commit):
+            return False
+        versions = UnitVersions(workspace, prepared.name)
+        if unit not in versions.units_at(commit):
+            return False
+        return versions.version(unit, commit) == versions.version(unit, prepared.source.commit)
 
 
 def _repeats_execution(name: str, resolver: Resolver) -> bool:
@@ -156,30 +173,6 @@ def _is_edited(name: str, own: OwnInputs, ledger: Ledger) -> bool:
         return not own.is_deployed(name, ledger)
     has_changed_reads = bool(own.reads.changed(name, ledger.receipt_of(name)))
     return has_changed_reads or own.version(name) != own.deployed_version(name, ledger)
-
-
-def _past_rollbacks(
-    store: StateStore, snapshot: StateSnapshot, run: LaterStage, ancestry: SourceAncestry
-) -> Iterator[StageRollback]:
-    """Yield a stage's past rollbacks, back to its last ordinary deployment of the run's commit or an ancestor.
-
-    A person had ended any earlier rollback by then, so the run's commit has its fix.
-    """
-    stage = snapshot.environment
-    reader = RevisionReader(store.access)
-    timeline = Timeline(store.access, snapshot.desired_commit, FileRole.DESIRED)
-    for revision in timeline:
-        record = reader.read(codec.ENVIRONMENT_RECORD, revision, revision.paths.environment)
-        if record is None:
-            return
-        operation = revision.trailers.get(OPERATION)
-        if operation == "resume" and (held := timeline.parent(revision)):
-            documents = reader.read_many(codec.DESIRED_UNIT, reader.files(held, run.edited)[FileRole.DESIRED])
-            yield from rolled_back_units(stage, documents, observed={})
-        if record.override and record.override.pause:
-            yield PausedStage(stage, record.override.pause)
-        elif operation == "reconcile" and contains(run.commit, record.source_commit, ancestry):
-            return
 
 
 def _without_consumers(workspace: Workspace, environment: str, stops: list[StageStop]) -> tuple[StageStop, ...]:

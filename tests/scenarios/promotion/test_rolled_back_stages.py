@@ -278,7 +278,7 @@ def test_a_late_job_stops_between_the_resume_and_the_deployment_of_the_fix(stage
     release(staged, "fix")
     with_fix = staged.clone("with-fix", "--depth=1")
     staged.nyl("resume", "-e", "staging", "--unit", "cart")
-    release(staged, "v2", "mail")
+    release(staged, "later edit")
 
     stop_of(staged.plan("-e", environment, cwd=with_bug))
     stop_of(staged.reconcile("-e", environment, exits=2, cwd=with_bug))

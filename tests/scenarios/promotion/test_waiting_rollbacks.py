@@ -38,7 +38,7 @@ def test_a_rollback_that_waits_stops_production(released: World, options) -> Non
 
 def test_a_person_withdraws_a_rollback_that_waits(released: World) -> None:
     released.nyl("rollback", "-e", "staging", "--yes", exits=2)
-    released.reconcile("-e", "staging", "--end-rollback")
+    assert "NYL-ENVIRONMENT-RESUMED" in released.reconcile("-e", "staging", "--end-rollback").codes
     released.reconcile("-e", "prod")
     assert resources(released) == [2, 2]
 

@@ -12,7 +12,6 @@ If one of them is unknown, the unit is resumed, because a person has asked for t
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing, suppress
-from itertools import pairwise
 
 from msgspec import Struct
 
@@ -34,7 +33,7 @@ from nyl.engine.promotion.states import SettledVersions
 from nyl.engine.resolution.branch_tips import latest_state_commit
 from nyl.engine.resolution.sops_changes import SopsChanges, UnitFile
 from nyl.engine.rules.commits.ancestry import UnitVersion
-from nyl.engine.rules.executions.rollback_holds import has_restored_version, is_rolled_back_unit, rollback_hold
+from nyl.engine.rules.executions.rollback_holds import has_restored_version, rollback_hold, rollback_start
 from nyl.engine.rules.rollbacks.unit_fixes import FileKey, changed_files, may_be_fixed, unfixed_error
 from nyl.engine.run.own_inputs import unit_version
 from nyl.project.resources import Environment
@@ -90,11 +89,10 @@ def _read_rollback(history: SettledVersions, name: str) -> _RolledBackUnit | Non
     """Find a unit's rollback in the history. Return None if it has no earlier document under this name."""
     reader = history.reader
     documents = (reader.read(codec.DESIRED_UNIT, each, each.paths.desired(name)) for each in history.desired)
-    # A rollback that goes further back replaces the hold, but the source has the version that the first one undid.
-    starts = ((held, before) for held, before in pairwise(documents) if not is_rolled_back_unit(before))
-    held, undone = next(starts, (None, None))
-    if held is None or undone is None:
+    start = rollback_start(documents)
+    if start is None:
         return None
+    held, undone = start
     now = history.snapshot.observed.get(name)
     results = (reader.observed(each, name) for each in history.observed)
     before_hold = next((each for each in results if not has_restored_version(held, each)), None)

@@ -6,6 +6,7 @@ version of `mailer`. `migrate` is forward-only, so it keeps its version, and onl
 """
 
 from collections.abc import Iterable, Mapping
+from itertools import pairwise
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
@@ -39,6 +40,17 @@ def has_restored_version(document: DesiredUnit | None, observed: ObservedUnit | 
         return False
     receipt = observed.receipt if observed else None
     return receipt is not None and receipt.finished_at >= document.hold.at
+
+
+def rollback_start(documents: Iterable[DesiredUnit | None]) -> tuple[DesiredUnit, DesiredUnit] | None:
+    """Return a unit's first held document in its latest rollback, and the one before it. `documents` are newest first.
+
+    A rollback that goes further back replaces the hold, but the source has the version that the first one undid.
+    """
+    for held, before in pairwise(documents):
+        if held is not None and is_rolled_back_unit(held) and not is_rolled_back_unit(before):
+            return None if before is None else (held, before)
+    return None
 
 
 def new_holds(recorded: _Documents, restoration: Restoration, hold: Hold) -> dict[str, DesiredUnit]:

@@ -26,7 +26,7 @@ class StageStop(Struct, frozen=True):
 
 def describe_stage_stops(stops: Sequence[StageStop]) -> str:
     """Say who rolled back what, and that the run's commit may have that release."""
-    rollbacks = " ".join(map(_describe, stops))
+    rollbacks = " ".join(dict.fromkeys(map(_describe, stops)))
     return f"{rollbacks} This commit may still have the release that was rolled back."
 
 
@@ -71,7 +71,7 @@ def _describe(stop: StageStop) -> str:
         description = describe_rollback(rollback.stage, rollback.pause)
     if stop.newer_commit is None:
         return description
-    return f"{description} That rollback has ended in favour of the newer commit {stop.newer_commit[:12]}."
+    return f"{description} That rollback has ended, and {stop.newer_commit[:12]} is newer than this commit."
 
 
 def _fix(environment: str, stops: Sequence[StageStop], anyway: CommandLine) -> str:
