@@ -42,7 +42,7 @@ from nyl.state.model.documents import Pause
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.store import StateStore
 lazy from nyl.engine.prepare.environments.validation import environment_producers
-lazy from nyl.engine.run.past_rollbacks import past_rollbacks, undone_commit
+lazy from nyl.engine.run.past_rollbacks import past_rollbacks
 
 
 class EarlierStages(Struct, frozen=True):
@@ -129,8 +129,7 @@ class _Check(Struct, frozen=True, dict=True):
             # If the tip has the same version, the person has resumed that one, as after a false alarm.
             if not stops_stage(rollback, self._run, ancestry) or not self.tip.may_change(unit):
                 continue
-            undone = undone_commit(store, snapshot, unit)
-            if undone is not None and self._has_version_of(undone, unit):
+            if self._has_version_of(rollback.removed_commit, unit):
                 stops.append(StageStop(rollback, newer_commit=self.tip.commit))
         return stops
 

@@ -4,12 +4,13 @@ Suppose that `staging` was rolled back from v2, and has since deployed the fix v
 an earlier commit of its desired ref does. A unit's rollback is in the commit before its `nyl resume`.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
+from itertools import islice
 
-from nyl.engine.prepare.states.timeline import RevisionReader, Timeline
-from nyl.engine.rules.executions.rollback_holds import rollback_start
+from nyl.engine.prepare.states.timeline import Revision, RevisionReader, Timeline
+from nyl.engine.rules.executions.rollback_holds import is_rolled_back_unit, rollback_start
 from nyl.engine.rules.rollbacks.pauses import Ancestry, contains
-from nyl.engine.rules.rollbacks.stage_rollbacks import LaterStage, PausedStage, StageRollback, rolled_back_units
+from nyl.engine.rules.rollbacks.stage_rollbacks import LaterStage, PausedStage, RolledBackUnit, StageRollback
 from nyl.state.model.commit_message import OPERATION
 from nyl.state.model.paths import FileRole
 from nyl.state.model.snapshot import StateSnapshot
@@ -33,20 +34,25 @@ def past_rollbacks(
             return
         operation = revision.trailers.get(OPERATION)
         if operation == "resume" and (held := timeline.parent(revision)):
-            documents = reader.read_many(codec.DESIRED_UNIT, reader.files(held, run.edited)[FileRole.DESIRED])
-            yield from rolled_back_units(stage, documents, observed={})
+            units = _undone_units(stage, reader, timeline, held, run.edited)
+            yield from (each for each in units if contains(run.commit, each.removed_commit, ancestry))
         if record.override and record.override.pause:
             yield PausedStage(stage, record.override.pause)
         elif operation == "reconcile" and contains(run.commit, record.source_commit, ancestry):
             return
 
 
-def undone_commit(store: StateStore, snapshot: StateSnapshot, unit: str) -> str | None:
-    """Return the commit that a unit ran before its latest rollback, or None if that is unknown."""
-    reader = RevisionReader(store.access)
-    timeline = Timeline(store.access, snapshot.desired_commit, FileRole.DESIRED)
-    start = rollback_start(reader.read(codec.DESIRED_UNIT, each, each.paths.desired(unit)) for each in timeline)
-    if start is None:
-        return None
-    _held, undone = start
-    return undone.source_commit
+def _undone_units(
+    stage: str, reader: RevisionReader, timeline: Timeline, held: Revision, units: Set[str]
+) -> Iterator[RolledBackUnit]:
+    """Yield those of `units` that are rolled back at the revision `held`, each with the commit that it ran before."""
+    files = reader.files(held, units)[FileRole.DESIRED]
+    for name, document in reader.read_many(codec.DESIRED_UNIT, files).items():
+        if document.hold is None or not is_rolled_back_unit(document):
+            continue
+        revisions = islice(timeline, held.position, None)
+        if start := rollback_start(
+            reader.read(codec.DESIRED_UNIT, each, each.paths.desired(name)) for each in revisions
+        ):
+            _first_held, undone = start
+            yield RolledBackUnit(stage, name, document.hold, undone.source_commit, restored_commit=None)

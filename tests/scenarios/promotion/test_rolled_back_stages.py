@@ -300,3 +300,17 @@ def test_the_command_that_ends_one_pause_keeps_that_of_another_stage(staged: Wor
 
     assert commands_in(stopped.diagnostics[0]) == [["reconcile", "-e", "staging", "--output", "json", "--end-rollback"]]
     assert "prod was rolled back" in stop_of(stopped)["message"]
+
+
+@pytest.mark.long
+def test_a_late_job_from_before_the_bug_passes(staged: World) -> None:
+    release(staged, "v2")
+    staged.reconcile("-e", "staging")
+    before_bug = staged.clone("before-bug", "--depth=1")
+    roll_back_staging(staged, "--unit", "cart")
+    release(staged, "fix")
+    staged.nyl("resume", "-e", "staging", "--unit", "cart")
+    staged.reconcile("-e", "staging")
+
+    staged.forget().reconcile("-e", "prod", cwd=before_bug)
+    assert staged.ran() == ["cart"]

@@ -47,7 +47,7 @@ class RolledBackUnit(Struct, frozen=True):
     removed_commit: str
     """The first commit with the version that the hold keeps out."""
     restored_commit: str | None
-    """The commit of the restored version, or None until that version has run."""
+    """The commit of the restored version, or None if that version is not known to have run."""
 
 
 type StageRollback = PausedStage | RolledBackUnit
