@@ -45,8 +45,10 @@ def _has_unfinished_change(report: EnvironmentReport) -> bool:
     remaining = report.without_waiting_repairs().without_holds()
     # A teardown comes after every test, and needs consent in each environment. That of `shared/db` may even have to
     # wait until `prod` has stopped using it.
-    rows = tuple(row for row in remaining.units if row.verdict is not Result.PENDING_TEARDOWN)
-    return replace(remaining, units=rows).exit is not Exit.OK
+    pending = {row.unit for row in remaining.units if row.verdict is Result.PENDING_TEARDOWN}
+    rows = tuple(row for row in remaining.units if row.unit not in pending)
+    diagnostics = tuple(each for each in remaining.diagnostics if each.unit not in pending)
+    return replace(remaining, units=rows, diagnostics=diagnostics).exit is not Exit.OK
 
 
 def _would_overtake_hold(invocation: Invocation, report: EnvironmentReport, name: str) -> bool:
