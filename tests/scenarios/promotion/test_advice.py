@@ -41,7 +41,10 @@ COMMANDS = (
 _PLAIN_RECONCILE = re.compile(r"nyl reconcile -e staging(?![^`<]*--source)")
 _WITHIN_ADVICE = re.compile(r'\n\n```sh\n|\n *"warnings": \[\n')
 """The newlines between a command and its caution, in a Markdown approval and in a promotion's JSON."""
-_CAUTION = re.compile("stops at the rollback|reconcile stops at or replaces commit|a fix or a revert, then run")
+_CAUTION = re.compile(
+    "stops at the rollback|reconcile stops at or replaces commit|a fix or a revert, then run"
+    "|to deploy the version that was rolled back"
+)
 
 
 def release(world: World, version: str, *, fails: bool = False) -> World:

@@ -109,7 +109,10 @@ def test_a_rollback_whose_producer_is_gone_is_refused_until_it_is_declared_again
     (refusal,) = roll_back(deployed, exits=1).diagnostics
     assert "shared/net no longer exists" in refusal["message"]
     assert record(deployed) == promoted
-    assert deployed.reconcile("-e", "staging", "--source", "v1", exits=2).codes == {UNAVAILABLE}
+    assert deployed.reconcile("-e", "staging", "--source", "v1", exits=2).codes == {
+        UNAVAILABLE,
+        "NYL-ENVIRONMENT-PAUSED",
+    }
 
     network(deployed, "net").commit()
     roll_back(deployed)

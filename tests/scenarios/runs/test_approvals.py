@@ -288,7 +288,7 @@ def test_a_change_of_a_unit_without_manual_approval_is_checked_against_the_given
 
 
 def test_changes_are_approved_in_the_environment_that_is_specified_with_them(planned: World) -> None:
-    planned.environment("prod").initialise("prod")
+    planned.one_stage().environment("prod").initialise("prod")
     option = f"prod/{reviewed(planned, 'prod')}"
     ended = planned.reconcile("-e", "dev", "-e", "prod", "--approve", option, exits=2)
     assert (ended.verdicts("dev")["net"], ended.verdicts("prod")["net"]) == ("awaiting-approval", "executed")

@@ -26,7 +26,7 @@ def _both(world: World) -> World:
     for name in ("base", "dev"):
         world.environment(name, unitSelector={"matchLabels": {"env": name}})
     world.unit("network", labels={"env": "base"}).unit("app", labels=DEV).unit("old", labels=DEV, teardown="true")
-    world.initialise("base", "dev").reconcile(*BOTH)
+    world.one_stage().initialise("base", "dev").reconcile(*BOTH)
     return world.forget()
 
 

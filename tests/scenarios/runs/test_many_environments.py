@@ -43,6 +43,7 @@ def test_environments_run_in_dependency_order_however_they_are_selected(
 
 
 def test_ties_run_by_name(landscape: World) -> None:
+    landscape.one_stage().commit()
     assert landscape.reconcile("-e", "zoo", "-e", "infra").json["environmentOrder"] == ["infra", "zoo"]
 
 

@@ -286,15 +286,15 @@ def test_an_interrupt_during_the_second_pass_keeps_its_results(shop):
 @long
 def test_an_interrupt_during_the_first_pass_is_not_followed_by_a_question(shop):
     stop = "trap '' INT TERM; kill -INT $PPID; sleep 1"
-    stacks.environments(shop.unit("web", script=stop, labels={"env": "prod"})).initialise("prod")
+    stacks.environments(shop.one_stage().unit("web", script=stop, labels={"env": "prod"})).initialise("prod")
     screen = in_terminal(shop, f"{RECONCILE} -e prod", exits=4)
     assert (printed_approval(screen).count("--approve"), resources(shop)) == (1, 2)
 
 
 @long
-def test_each_environment_lists_its_losses_under_one_question(shop):
+def test_each_environment_of_a_stage_lists_its_losses_under_one_question(shop):
     stacks.stack(stacks.environments(stacks.module(shop, "a", count=2)), "copy", state="b", environment="prod")
-    shop.remove("units/web.yaml").initialise("prod").reconcile("-e", "dev", "-e", "prod")
+    shop.one_stage().remove("units/web.yaml").initialise("prod").reconcile("-e", "dev", "-e", "prod")
     stacks.module(shop, "a", count=1).commit()
     question, _ = in_terminal(shop, f"{RECONCILE} -e prod", YES).parts
     assert re.findall(r"can lose data in (\w+):\n  (\w+): delete", question) == [("dev", "db"), ("prod", "copy")]

@@ -118,6 +118,10 @@ class World:
             spec.pop("forwardOnly", None)
         return self.write(f"units/{name}.yaml", declarations.command(name, [f"./{path}", *arguments], labels, **spec))
 
+    def one_stage(self) -> World:
+        """Write a nyl.toml in which no environment waits for another, so that a reconcile runs them by name."""
+        return self.write("nyl.toml", '[github]\nstages = ["*"]\n')
+
     def pair(self) -> World:
         """Declare `dev` with two units: `database`, and `migrate`, which reads its output `host`."""
         self.environment("dev", values={"size": "small"})
