@@ -212,7 +212,7 @@ def test_a_rollbacks_hold_exits_2_only_if_another_environment_would_deploy_its_c
 
     release(world, "mailer", "2", **spec).commit()
     world.reconcile("-e", "dev", exits=2)
-    world.reconcile("-e", "prod")
+    world.reconcile("-e", "prod", "--end-rollback")
     assert world.reconcile("-e", "dev").environment()["heldChanges"] == ["mailer"]
 
     release(world, "mailer", "3", **spec).commit()
