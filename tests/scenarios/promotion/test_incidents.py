@@ -116,7 +116,7 @@ def test_a_failed_run_offers_a_rollback_that_succeeds(following: World, idempote
     good = deploy(following, "v1", idempotent=idempotent)
     bad = commit_version(following, "v2", fails=True, idempotent=idempotent)
     shown = run_script("nyl reconcile -e prod # exits 3", following.project, following.environ)
-    steps = shown.split("run:\n")[1].split("Then fix")[0].strip()
+    steps = shown.split("run:\n")[1].split("That pauses")[0].strip()
     assert steps.endswith(f"nyl rollback -e prod --revision {good}..{bad[:12]}")
     assert incident(following)["rollback"][-1].startswith("nyl reconcile")
     for step in f"{steps} --yes".split("&&"):
