@@ -54,6 +54,8 @@ class ConnectionOptions(Struct, frozen=True):
     read_only: bool = False
     tls: TlsSettings = TlsSettings()
     stop: StopRequest | None = None
+    connect_seconds: float | None = None
+    """A shorter limit for opening a connection, for a client that may have no route. It is tried only once."""
 
 
 class RegistryError(TracedError):
@@ -93,6 +95,8 @@ class Transport:
         # A failed TLS handshake is the normal response of an insecure registry, so it is not retried.
         # urllib3 counts TLS errors as `other`.
         retries = _RECONNECTS.new(other=0) if self._is_insecure else _RECONNECTS
+        if self._options.connect_seconds is not None:
+            retries = retries.new(connect=0)
         adapter = SystemTrustAdapter(retries, always_trusts_system=not variables.get("SSL_CERT_FILE"))
         for scheme in ("http://", "https://"):
             self._session.mount(scheme, adapter)
@@ -230,7 +234,7 @@ class Transport:
             response = self._session.request(
                 method,
                 url,
-                timeout=_TIMEOUT_SECONDS,
+                timeout=(self._options.connect_seconds or _TIMEOUT_SECONDS, _TIMEOUT_SECONDS),
                 # `_send` follows redirects, so that each one is checked for TLS and gets its own proxy.
                 allow_redirects=False,
                 stream=True,

@@ -4,6 +4,7 @@ import pytest
 
 from tests.support.manual import ROOT
 from tests.support.servers.image_registry import image_registry, started
+from tests.support.servers.registry_front import registry_front
 from tests.support.tools import docker_programs, skopeo
 from tests.support.worlds.declarations import from_unit, resource
 
@@ -27,10 +28,11 @@ def declare_stages(world, path):
     return world.unit("build", labels={"in": "dev"}, writes={"image": ""}).initialise("dev", "prod")
 
 
-def promote(world, path, repository, version):
+def promote(world, path, repository, version, host=None):
     """Push an image, promote it to prod, and return its digest."""
     digest = image_registry().put(repository, version)
-    world.unit("build", labels={"in": "dev"}, writes={"image": f"{image_registry().address}/{repository}@{digest}"})
+    host = host or image_registry().address
+    world.unit("build", labels={"in": "dev"}, writes={"image": f"{host}/{repository}@{digest}"})
     world.commit()
     world.reconcile()
     world.nyl("promote", path)
@@ -103,3 +105,24 @@ def test_a_rollback_to_a_deleted_image_fails_until_the_image_is_restored(world):
     # The servers already have the deployed image.
     image_registry().delete("deleted", digests[0])
     world.reconcile(*PROD, "--unit", "deploy", "--reapply", "--reason", "restart")
+
+
+@pytest.mark.parametrize("promotes_source", [True, False])
+def test_a_job_without_a_login_deploys_and_only_a_rollback_warns(world, promotes_source):
+    image = {"fromPromotion": {"path": "release", "value": "image"}}
+    world.unit("deploy", labels=IN_PROD, values={"image": image}, idempotent=True)
+    declare_stages(world, "release")
+    if not promotes_source:
+        world.environment("prod", unitSelector={"matchLabels": IN_PROD})
+    with registry_front(image_registry()) as front:
+        front.users = {"user": "valid"}
+        for version in ("v1", "v2"):
+            promote(world, "release", "private", version, front.host)
+            assert "NYL-UNIT-OUTPUT" not in world.reconcile(*PROD, "--no-destroy").codes
+
+        report = world.forget().report("rollback", *PROD, "--yes")
+
+    assert world.ran() == ["deploy"]
+    [message] = (each["message"] for each in report.diagnostics if each["code"] == "NYL-UNIT-OUTPUT")
+    assert f"could not check whether the image {front.host}/private@" in message
+    assert "HTTP 401" in message

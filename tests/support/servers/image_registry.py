@@ -99,6 +99,19 @@ class ImageRegistry:
         requests.put(url, data=body, headers={"Content-Type": kind}, timeout=_SECONDS).raise_for_status()
         return _digest(body)
 
+    def put_index(self, repository: str, images: Mapping[str, str]) -> str:
+        """Push an index of images, given as digests by architecture, and return its digest."""
+        manifest_type, index_type, _ = _MANIFESTS["Accept"].split(", ")
+        entries = []
+        for architecture, digest in images.items():
+            size = len(requests.get(self._manifest(repository, digest), headers=_MANIFESTS, timeout=_SECONDS).content)
+            platform = {"os": "linux", "architecture": architecture}
+            entries.append({"mediaType": manifest_type, "size": size, "digest": digest, "platform": platform})
+        body = json.dumps({"schemaVersion": 2, "mediaType": index_type, "manifests": entries}).encode()
+        url = self._manifest(repository, _digest(body))
+        requests.put(url, data=body, headers={"Content-Type": index_type}, timeout=_SECONDS).raise_for_status()
+        return _digest(body)
+
     def retag(self, repository: str, tag: str, reference: str) -> None:
         """Points a tag at another reference's target, as another writer might."""
         found = requests.get(self._manifest(repository, reference), headers=_MANIFESTS, timeout=_SECONDS)

@@ -59,7 +59,7 @@ from nyl.units.outcomes import (
     VerifyOutcome,
 )
 from nyl.units.withheld import Start, UnitOperation, database_warnings
-lazy from nyl.engine.execution.drivers.deleted_images import deleted_image_failure
+lazy from nyl.engine.execution.drivers.deleted_images import deleted_image_failure, may_roll_back
 lazy from nyl.engine.execution.drivers.encrypted_files import guarded
 lazy from nyl.engine.execution.drivers.exclusions import excluded_dependency, excluded_teardown
 lazy from nyl.engine.execution.drivers.policies import PolicyCheck
@@ -122,7 +122,8 @@ class UnitExecutor(Struct, frozen=True):
         policies = self.policies_of(unit, prepared.rendered.project)
 
         def check_and_apply(context: UnitContext) -> Outcome:
-            if failed := deleted_image_failure(unit, document, receipt, context):
+            is_rollback = may_roll_back(prepared.source, allowed.loss_guard)
+            if failed := deleted_image_failure(unit, document, receipt, context, is_rollback=is_rollback):
                 return failed
             has_never_succeeded = receipt.secret_variables is None  # The field is None only in an empty `receipt`.
             if unit.traits.runs_scripts and has_never_succeeded:
