@@ -1,7 +1,8 @@
 """Read the JSON plans that limit a reconcile, as in `nyl reconcile --plan plan.json --shown earlier.json`.
 
 `read_plan_file` reads the file of --plan, a reviewed output of `nyl plan -o json`. `read_shown_files` reads those of
---shown: earlier plans that a person saw, such as a pull request's. The run destroys only what those plans list.
+--shown: earlier plans that a person saw, such as a pull request's. The run destroys only what those plans list,
+except for the losses that they attribute to the pull request's base branch.
 
 Both use `read_report_file`, as does nyl's GitHub Action.
 """
@@ -20,6 +21,7 @@ from nyl.core.diagnostics import NylError
 from nyl.core.sentences import CommandLine, Sentence
 from nyl.engine.rules.plans.permissions import SeenPlan
 from nyl.engine.rules.plans.reviewed_plan import ReviewedPlan, ReviewedUnit, ShownUnit
+from nyl.units.outcomes import ResourceChange
 
 _REPORT_START = b'{\n  "apiVersion"'
 """Identifies the layout in which `nyl.report.documents` writes JSON: one field per line, and two spaces per level."""
@@ -54,8 +56,24 @@ class _Document(Struct, frozen=True, rename="camel"):
     environments: Mapping[str, _Section]
 
 
+class _ShownEntry(ShownUnit, frozen=True):
+    """A unit's entry in a --shown file."""
+
+    pending_losses: tuple[ResourceChange, ...] | None = None
+    """The losses that the merge does not approve. Only a pull request's plan has this field."""
+
+    @property
+    def consent(self) -> SeenPlan:
+        """What a person accepts by merging the pull request."""
+        if self.pending_losses is None:
+            return super().consent
+        # Omit the digest and the teardown too, because either would approve the pending losses.
+        pending = set(self.pending_losses)
+        return SeenPlan(resources=tuple(change for change in self.resources if change not in pending))
+
+
 class _ShownSection(Struct, frozen=True):
-    units: Mapping[str, ShownUnit] = {}
+    units: Mapping[str, _ShownEntry] = {}
     unattended: bool = False
     reviewed: bool = False
 
