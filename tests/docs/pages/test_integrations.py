@@ -1,15 +1,19 @@
 """The pages on CI systems work as printed."""
 
 import json
+import re
 from pathlib import Path
 
 import pytest
 
+from tests.support import tools
 from tests.support.actions.events import push
 from tests.support.actions.runner import ACTION
-from tests.support.manual import code_block, follow
+from tests.support.manual import code_block, follow, run_script
 from tests.support.servers.git_host import serve_git_host
 from tests.support.servers.github_server import TOKEN
+from tests.support.worlds import stacks
+from tests.support.worlds.declarations import resource
 from tests.support.worlds.world import World
 
 
@@ -31,6 +35,76 @@ def test_jobs_write_reports_and_the_hook_rejects_a_typo(tmp_path: Path) -> None:
     follow(tmp_path, "docs/integrations/ci.md", "docs/integrations/git-hooks.md")
     assert "greeting" in (tmp_path / "project/plan.md").read_text()
     assert json.loads((tmp_path / "project/report.json").read_text())["kind"] == "ReconcileReport"
+
+
+class Pipeline(World):
+    """Runs the jobs of the page on other CI systems, each in a new clone, for a module with `count` resources."""
+
+    def __init__(self, tmp: Path) -> None:
+        tools.tofu()
+        super().__init__(tmp)
+        state = {"path": f"{tmp}/{{{{ environment.metadata.name }}}}.tfstate"}
+        stacks.stack(stacks.module(self.environment(), "a"), "db", backend=state)
+
+    def run(self, script: str, exits: int = 0, **variables: str) -> str:
+        workspace = self.clone(f"job-{len(list(self.tmp.glob('job-*')))}")
+        return run_script(f"{script.strip()} # exits {exits}", workspace, self.environ | {"CI": "true"} | variables)
+
+    def merge(self, count: int, exits: int = 0) -> str:
+        stacks.module(self, "a", count).commit(branch=f"request-{count}")
+        self.run(f"git switch request-{count}\n" + ci_block("nyl validate").strip() + "\ntrue")
+        self.git("push", "-q", "origin", "HEAD:main")
+        return self.run(ci_block("$ nyl reconcile").splitlines()[0].removeprefix("$ "), exits)
+
+    def resources(self, environment: str = "dev") -> int:
+        return len(stacks.resource_ids(self, environment))
+
+
+def ci_block(start: str) -> str:
+    return code_block("docs/integrations/ci.md", start)
+
+
+def printed_approval(log: str) -> str:
+    [approval] = set(re.findall(r"db=sha256:\w{64}", log))
+    return approval
+
+
+@pytest.mark.long
+def test_a_pipeline_needs_a_person_only_for_a_deletion(tmp_path: Path) -> None:
+    pipeline = Pipeline(tmp_path)
+    pipeline.initialise()
+    pipeline.merge(3)
+    assert pipeline.resources() == 3
+
+    intended = pipeline.merge(2, exits=2)
+    assert pipeline.resources() == 3
+    pipeline.run(ci_block("nyl reconcile"), APPROVAL=printed_approval(intended))
+    assert pipeline.resources() == 2
+
+    pipeline.merge(0, exits=2)
+    pipeline.run(ci_block("nyl reconcile"), exits=2, APPROVAL=printed_approval(intended))
+    pipeline.merge(2)
+    assert pipeline.resources() == 2
+
+
+@pytest.mark.long
+def test_a_manual_promotion_still_stops_at_a_deletion(tmp_path: Path) -> None:
+    pipeline = Pipeline(tmp_path)
+    ends = {"from": {"environment": "dev"}, "to": {"environment": "production"}}
+    pipeline.write("release.yaml", resource("gitops.nyl/v1", "PromotionPath", "release", ends))
+    pipeline.environment("production", source={"fromPromotion": {"path": "release"}}).initialise("dev", "production")
+    first_job, second_job = re.sub(r" +#.*", "", ci_block("nyl promote")).split("\n", 1)
+
+    def promote(count: int, exits: int) -> int:
+        stacks.module(pipeline, "a", count).commit()
+        pipeline.reconcile()
+        pipeline.run(f"{first_job} && cp promotion.json ..")
+        record = json.loads((tmp_path / "promotion.json").read_text())["details"]["record"]
+        script = second_job.replace("5a3297de", record["from"]["desiredCommit"])
+        pipeline.run(script.replace("sequence 7", f"sequence {record['sequence']}"), exits)
+        return pipeline.resources("production")
+
+    assert [promote(2, exits=0), promote(1, exits=2)] == [2, 2]
 
 
 @pytest.mark.long

@@ -292,11 +292,12 @@ def test_an_outdated_clone_still_stops_after_an_interrupted_plan(shop):
 
 
 @pytest.mark.long
-def test_a_current_clone_deletes_a_resource_without_a_digest(shop):
+def test_a_current_clone_deletes_a_resource_with_consent_and_without_a_digest(shop):
     shop.add_orders().release()
     shop.paste(f"git pull\ngit rm {ORDERS}")
     with shop.outage():
-        assert shop.paste(FIX).code == 0
+        assert shop.paste(FIX).unit("db", "prod")["cause"] == "unconfirmed"
+        assert shop.paste("nyl reconcile -e prod --local --yes").code == 0
     assert len(stacks.resource_ids(shop, "prod")) == 1
 
 

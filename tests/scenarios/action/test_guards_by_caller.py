@@ -281,14 +281,14 @@ def nyl_operate(stop):
 
 
 CALLERS = (terminal, other_ci, handwritten, generated)
-# None marks a caller that does not meet the guard. Another CI is exempt from the question before a loss, as the last
-# test shows. The generated workflows tear down only named units. A job on GitHub has a new clone, so none is outdated.
+# None marks a caller that does not meet the guard. The generated workflows tear down only named units. A job on
+# GitHub has a new clone, so none is outdated.
 TABLE = {
     "pause": (PAUSE, yes, add_flag, add_flag, nyl_approve),
     "unmerged hotfix": (HOTFIX, add_flag, add_flag, add_flag, nyl_approve),
     "interrupted teardown": (INTERRUPTION, tear_down, tear_down, tear_down, nyl_operate),
     "failed test": (FAILED_TEST, repeat, repeat, repeat, repeat),
-    "unseen loss": (LOSS, yes, None, add_input, nyl_approve),
+    "unseen loss": (LOSS, yes, add_flag, add_input, nyl_approve),
     "script that never succeeded": (FAILED_SCRIPT, forget, forget, forget, None),
     "outdated clone": (OUTDATED_CLONE, add_flag, add_flag, None, None),
 }
@@ -320,9 +320,3 @@ def test_a_guard_stops_the_caller_until_a_person_continues(tmp_path, guard, call
         remedy(Stop(github, caller, guard.line, output))
 
     assert guard.protected(world) == guard.result
-
-
-def test_another_ci_applies_a_loss_without_asking(tmp_path):
-    world = LOSS.arrange(tmp_path)
-    world.nyl(*LOSS.line.split(), environ={"CI": "true"})
-    assert LOSS.protected(world) == LOSS.result

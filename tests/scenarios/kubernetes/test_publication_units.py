@@ -267,7 +267,8 @@ def test_no_command_publishes_a_rename_that_deletes_a_volume(tmp_path: Path) -> 
     for report in (source, world.report("diff-tree"), world.plan(), world.report("publish-tree", "--force", exits=1)):
         [fix] = (item["fix"] for item in report.diagnostics if item["code"] == "NYL-OBJECT-MOVED")
         assert "`applicationDeletionPolicy: Orphan`" in fix
-    assert "`applicationDeletionPolicy: Orphan`" in world.reconcile(exits=3).stdout
+    assert "`applicationDeletionPolicy: Orphan`" in world.job(exits=3).stdout
+    assert world.job("--no-destroy", exits=3).verdicts()["kubernetes"] == "failed"
     assert world.head() == published
 
 

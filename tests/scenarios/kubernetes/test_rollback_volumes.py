@@ -89,10 +89,12 @@ def test_undoing_a_hotfix_waits(world):
 
 @pytest.mark.long
 @pytest.mark.parametrize("options", ["--no-destroy", "--source HEAD~2"])
-def test_either_option_alone_publishes(world, options):
+def test_either_option_alone_publishes_only_with_yes(world, options):
     release(world)
     world.git("revert", "--no-commit", "HEAD")
     world.commit()
+    world.job(*options.split(), exits=2)
+    assert world.published(CLAIM_FILE)
     world.reconcile(*options.split())
     assert IMAGE in world.published()
 

@@ -1,4 +1,4 @@
-"""A terminal asks before a loss. With `confirm = false`, without a keyboard or in CI, no command asks."""
+"""A terminal asks before a loss, unless nyl.toml has `confirm = false`. test_jobs.py has the runs that cannot ask."""
 
 import json
 import re
@@ -101,18 +101,17 @@ def test_a_replacement_is_asked(shop):
 
 
 @long
-@pytest.mark.parametrize(("options", "environ"), [("--yes", {}), ("-o json", {}), ("", {"CI": "true"})])
-def test_yes_json_and_ci_are_not_asked(shop, options, environ):
+@pytest.mark.parametrize(("options", "environ"), [("-o json", {}), ("", {"CI": "true"})])
+def test_json_and_ci_stop_instead_of_asking_and_yes_does_neither(shop, options, environ):
     shop.commit()
-    in_terminal(shop, f"{RECONCILE} {options}", environ=environ)
+    in_terminal(shop, f"{RECONCILE} {options}", environ=environ, exits=2)
+    assert resources(shop) == 2
+    in_terminal(shop, f"{RECONCILE} --yes")
     assert resources(shop) == 1
 
 
 @long
-def test_a_run_without_a_terminal_and_an_update_are_not_asked(shop):
-    shop.commit()
-    shop.nyl(*RECONCILE.split())
-    assert resources(shop) == 1
+def test_an_update_is_not_asked(shop):
     stacks.module(shop, "a", count=3).commit()
     assert in_terminal(shop, RECONCILE).text.count("terraform_data.a[2] will be created") == 1
     assert resources(shop) == 3

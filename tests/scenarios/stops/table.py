@@ -372,6 +372,7 @@ ROWS = (
         unit="cache",
         destroys=("cache",),
     ),
+    Row(Cause.UNCONFIRMED, replacing(), agreeing=(), in_workflows=False, is_quick=True),
     Row(
         Cause.OUTDATED_CLONE,
         resource_removed_in_outdated_clone,

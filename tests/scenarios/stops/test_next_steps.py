@@ -71,8 +71,8 @@ def cases() -> Iterator[object]:
 
 
 def test_every_cause_has_a_row() -> None:
-    # These stops need a keyboard or SOPS. The tests in ../runs follow them.
-    assert {row.cause for row in ROWS} == set(Cause) - {Cause.UNCONFIRMED, Cause.ROTATION, Cause.OLDER_SECRET}
+    # These stops need SOPS. The tests in ../runs follow them.
+    assert {row.cause for row in ROWS} == set(Cause) - {Cause.ROTATION, Cause.OLDER_SECRET}
 
 
 def test_the_manual_and_the_schemas_list_every_cause() -> None:

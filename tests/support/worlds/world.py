@@ -209,7 +209,15 @@ class World:
         return self.nyl(*arguments, "-o", "json", exits=exits, **options)
 
     def reconcile(self, *arguments: str | Path, exits: int | Sequence[int] | None = 0, **options: Any) -> Invocation:
-        """Reconcile the environments that the arguments select, or else `dev`."""
+        """Reconcile the environments that the arguments select, or else `dev`.
+
+        It passes --yes, because most tests delete a resource only to set up a case. `job` has the default.
+        """
+        consent = () if "NYL_EXE" in os.environ else ("--yes",)  # An earlier release may lack the option.
+        return self.job(*arguments, *consent, exits=exits, **options)
+
+    def job(self, *arguments: str | Path, exits: int | Sequence[int] | None = 0, **options: Any) -> Invocation:
+        """Like `reconcile`, but stop before a loss of data, as any run does that cannot ask."""
         return self.report("reconcile", *_selecting(arguments), exits=exits, **options)
 
     def plan(self, *arguments: str | Path, exits: int | Sequence[int] | None = (0, 2), **options: Any) -> Invocation:

@@ -264,6 +264,9 @@ class _Reconciler:
             check_unit_names(name, options.only, prepared.units)
         # The second pass keeps only the approved digests of the units that it tears down.
         options = replace(options, approvals=approvals_in_scope(options.approvals, request))
+        # A preview's data is disposable, so `nyl preview up` stops at no loss either.
+        if prepared.environment.is_preview or not self._invocation.workspace.config.orchestration.confirm:
+            request = replace(request, lacks_consent=False)
         return reconcile_run.ReconcileRun(
             self._invocation,
             request,

@@ -49,7 +49,7 @@ def apply_with_submitted_plan[OutcomeT](
         failure_or_stop = _failure_or_stop(permission, planned, context, policies)
         if failure_or_stop is None:
             permitted_plans.append(planned)
-            context.has_approved_volumes = permission.lists_removals and bool(permission.guarded_volumes(planned))
+            context.has_approved_volumes = bool(permission.guarded_volumes(planned))
             _log_differing_values(planned, permission, context)
             return None
         if isinstance(failure_or_stop, Failed):
@@ -62,6 +62,8 @@ def apply_with_submitted_plan[OutcomeT](
         return AwaitingApproval(planned.digest)
 
     context.check_plan = check
+    context.checks_only_losses = permission.stops_only_losses and policies is None
+    context.may_move_volumes = permission.allows_moves
     outcome = apply()
     if stopped_outcomes and isinstance(outcome, AwaitingApproval):
         return stopped_outcomes[-1]

@@ -64,7 +64,7 @@ def execution_step(
         )
         return Sentence(keeping, "; to apply this plan anyway, ", approval_step)
     if stop.cause is Cause.UNCONFIRMED:
-        # A run in a terminal needs an answer before data is lost.
+        # The person at the terminal has declined, or the run could not ask.
         return keep_step(changes, approval_step) or approval_step
     if stop.cause is Cause.NO_DESTROY:  # For example, a rollback would delete a disk that the newer version has added.
         return keep_step(changes, approval_step) or _no_destroy_step(environment, unit, stop, reconcile, approval_step)

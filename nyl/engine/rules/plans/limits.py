@@ -33,7 +33,7 @@ class RunLimits(Struct, frozen=True, kw_only=True):
     seen_losses: Mapping[str, Sequence[SeenPlan]] | None = None
     """From the GitHub Action: replaces `shown` for executions, and limits only their changes that can lose data."""
     loss_guard: LossGuard | None = None
-    """From --no-destroy, `nyl rollback` or a terminal: a loss of data needs an approval by digest."""
+    """From --no-destroy, `nyl rollback` or `confirm` in nyl.toml: a loss of data needs an approval by digest."""
 
     is_local: bool = False
     """Whether the command has --local."""
@@ -67,6 +67,12 @@ def loss_guard(request: ReconcileRequest, *, has_source: bool, has_promoted_roll
         # A person at a terminal is asked about the losses at which a rollback stops.
         return LossGuard(Cause.UNCONFIRMED, VolumeGuard.ALL)
     if not request.no_destroy:
-        return None
+        return LossGuard(Cause.UNCONFIRMED, VolumeGuard.ALL, defers_to_approval=True) if request.lacks_consent else None
     volumes = volume_guard(request, has_source=has_source, has_promoted_rollback=has_promoted_rollback)
-    return LossGuard(Cause.NO_DESTROY, volumes, is_from_option=not request.is_rollback_command)
+    guards_rollback = volumes is not VolumeGuard.NONE
+    # Otherwise, adding --no-destroy to a job would let it delete a volume at which it stops without that option.
+    if not guards_rollback and request.lacks_consent:
+        volumes = VolumeGuard.UNPROTECTED
+    return LossGuard(
+        Cause.NO_DESTROY, volumes, is_from_option=not request.is_rollback_command, allows_moves=guards_rollback
+    )

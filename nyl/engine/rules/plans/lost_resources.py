@@ -9,7 +9,9 @@ from nyl.engine.rules.plans.volumes import VolumeGuard
 from nyl.units.outcomes import Planned, ResourceChange
 from nyl.units.terraform.replacements import DEFAULT_ROUTINE_TYPES, SCRIPT_TYPES, replaces, resource_type
 
-_STATELESS_TYPES = DEFAULT_ROUTINE_TYPES | SCRIPT_TYPES
+_FILE_TYPES = frozenset({"local_file", "local_sensitive_file"})
+"""The configuration has such a file's whole content, and every edit of it is a replacement."""
+_STATELESS_TYPES = DEFAULT_ROUTINE_TYPES | SCRIPT_TYPES | _FILE_TYPES
 """Ordinary releases replace these. They are built in because a rollback's old commit cannot be given a new setting."""
 
 

@@ -53,11 +53,15 @@ class LossGuard(Struct, frozen=True):
     """Makes a plan that can lose data wait for an approval by digest."""
 
     cause: Cause
-    """The cause of the stop: NO_DESTROY for --no-destroy and rollbacks, or UNCONFIRMED at a terminal."""
+    """The cause of the stop: NO_DESTROY for --no-destroy and rollbacks, and otherwise UNCONFIRMED."""
     volumes: VolumeGuard
     """The Kubernetes volumes whose removal counts as a loss."""
     is_from_option: bool = False
     """Whether the stop may name --no-destroy. The user has not typed it for `nyl rollback` or a confirmation."""
+    defers_to_approval: bool = False
+    """Whether a unit with `spec.approval` is exempt, so that a job's `--approve db` satisfies `when: destructive`."""
+    allows_moves: bool = False
+    """Whether an approved plan may move a volume to another Application. A rollback cannot do that in two steps."""
 
     @property
     def is_no_destroy(self) -> bool:
@@ -117,6 +121,16 @@ class Permission(Struct, frozen=True):
             self.loss_guard is not None,
         )
         return self.ceiling != Ceiling() or any(guards) or self.known_states is not None
+
+    @property
+    def stops_only_losses(self) -> bool:
+        """Whether the permission allows every plan that deletes and replaces nothing."""
+        return self.approved_digest is None and not replace(self, loss_guard=None).needs_plan
+
+    @property
+    def allows_moves(self) -> bool:
+        """Whether an approval of the `guarded_volumes` also lets a publication move them to another Application."""
+        return self.loss_guard is not None and self.loss_guard.allows_moves
 
     @property
     def lists_removals(self) -> bool:

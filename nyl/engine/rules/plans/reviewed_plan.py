@@ -166,7 +166,7 @@ class ReviewDecision(Struct, frozen=True):
         return replace(self, limit=limit)
 
     def guarding(self, guard: LossGuard, losses: Losses) -> ReviewDecision:
-        """For --no-destroy, a rollback or a terminal: permit one of the `losses` only if its digest is approved."""
+        """For --no-destroy, a rollback or `confirm`: permit one of the `losses` only if its digest is approved."""
         limit = replace(self.limit or Permission(), loss_guard=guard, losses=losses)
         return replace(self, limit=limit)
 

@@ -14,6 +14,8 @@ from nyl.units.outcomes import ResourceAction, ResourceChange
         ("update", "aws_db_instance.main", False),
         ("forget", "aws_db_instance.main", False),
         ("replace", "terraform_data.release", False),
+        ("replace", "local_file.settings", False),
+        ("delete", "local_file.settings", True),
         ("replace", 'null_resource.hook["a.b"]', False),
         ("replace", "module.app[0].module.ecs.aws_ecs_task_definition.this[0]", False),
         ("replace", r'module.app["a].\"b"].terraform_data.release', False),
