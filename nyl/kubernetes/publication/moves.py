@@ -6,7 +6,7 @@ For example, renaming the Release `db` to `postgres` moves its PersistentVolumeC
 | The old Application | Result |
 | --- | --- |
 | Keeps the objects, as with `Orphan` or `Prune=false` | Nothing |
-| Deletes a volume without asking, directly or with its StatefulSet or Namespace | An error |
+| Deletes a volume, as `volume_kinds.py` defines it, without asking | An error |
 | Deletes only other objects, or waits for a confirmation or a manual sync | A warning |
 
 The `old` tree is the directory of manifests that is published now. An Application's `successor` is the same Application
@@ -20,13 +20,10 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
 from nyl.core.text import counted, enumerated
 from nyl.kubernetes.catalog.options import SYNC_OPTIONS
-from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity, kind_of
+from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity
+from nyl.kubernetes.model.volume_kinds import VolumeKind, volume_kind
 from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles, is_deleted_on_removal, is_deleted_with
 
-_NAMESPACE = ("", "Namespace")
-_STATEFUL_SET = ("apps", "StatefulSet")
-_CLAIM = ("", "PersistentVolumeClaim")
-_VOLUME = ("", "PersistentVolume")
 _PREVIEW_FIX = (
     "if the rollout fails, remove the preview and deploy it again; a preview ignores deletion policies, so check the "
     "other environments' plans for the steps that keep their data"
@@ -41,31 +38,24 @@ def move_diagnostics(
     `moved` maps each object's old path to the name of its new Application.
     """
     at_risk_by_new_owner: dict[str, list[ObjectIdentity]] = {}
-    lost_volumes = set()
-    for path, manifest in old.manifests(moved).items():
+    lost_volumes: dict[ObjectIdentity, VolumeKind] = {}
+    # Long lists are truncated, so the volumes come first.
+    for path, manifest in sorted(old.manifests(moved).items(), key=lambda item: volume_kind(item[1]) is None):
         if manifest.identity.is_generated:
             continue  # An object with `generateName` is recreated by each sync, so it does not move.
-        if _is_deleted_without_asking(manifest, application, successor) and _takes_volume_with_it(old, manifest):
-            lost_volumes.add(manifest.identity)
+        kind = volume_kind(manifest)
+        if kind is not None and _is_deleted_without_asking(manifest, application, successor):
+            lost_volumes[manifest.identity] = kind
         if manifest.identity in lost_volumes or is_deleted_on_removal(manifest, application, successor):
             at_risk_by_new_owner.setdefault(moved[path], []).append(manifest.identity)
     for new_owner, objects in at_risk_by_new_owner.items():
-        volumes = [identity for identity in objects if identity in lost_volumes]
+        volumes = {identity: lost_volumes[identity] for identity in objects if identity in lost_volumes}
         yield _diagnostic(application, new_owner, objects, volumes, remains=successor is not None)
 
 
 def for_preview(move: Diagnostic) -> Diagnostic:
     """Reduce a move to a warning. A preview's data is disposable, and a preview cannot protect its objects."""
     return replace(move, fix=_PREVIEW_FIX, severity=Severity.WARNING)
-
-
-def deletes_claims(stateful_set: Manifest) -> bool:
-    """Check whether Kubernetes deletes a StatefulSet's PersistentVolumeClaims together with it."""
-    match stateful_set.value.get("spec"):
-        case {"volumeClaimTemplates": [_, *_], "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Delete"}}:
-            return True
-        case _:
-            return False
 
 
 def _is_deleted_without_asking(
@@ -83,41 +73,11 @@ def _prunes_without_asking(application: TreeApplication, manifest: Manifest) -> 
     return "prune" in (application.automated or ()) and not is_protected
 
 
-def _takes_volume_with_it(tree: TreeFiles, manifest: Manifest) -> bool:
-    """Check whether deleting an object deletes a PersistentVolume or a claim."""
-    kind = kind_of(manifest.value)
-    if kind == _STATEFUL_SET:
-        return deletes_claims(manifest)
-    if kind == _NAMESPACE:
-        return _has_claims(tree, manifest.identity.name)
-    return kind in (_CLAIM, _VOLUME)
-
-
-def _has_claims(tree: TreeFiles, namespace: str) -> bool:
-    """Check whether a namespace has a claim. No sync option protects an object from the deletion of its Namespace."""
-    paths = [found.path for key, found in tree.objects.items() if key.namespace == namespace]
-    manifests = tree.manifests(paths, containing=(b"VolumeClaim", b"volumeClaimTemplates")).values()
-    return any(kind_of(manifest.value) == _CLAIM or _uses_claim(manifest.value) for manifest in manifests)
-
-
-def _uses_claim(value: object) -> bool:
-    """Search an object for a StatefulSet's claim templates, or for a claim that a Pod template mounts."""
-    match value:
-        case {"volumeClaimTemplates": [_, *_]} | {"persistentVolumeClaim": {"claimName": str()}}:
-            return True
-        case dict():
-            return any(map(_uses_claim, value.values()))
-        case list():
-            return any(map(_uses_claim, value))
-        case _:
-            return False
-
-
 def _diagnostic(
     old_owner: TreeApplication,
     new_owner: str,
     objects: Sequence[ObjectIdentity],
-    volumes: Sequence[ObjectIdentity],
+    volumes: Mapping[ObjectIdentity, VolumeKind],
     *,
     remains: bool,
 ) -> Diagnostic:
@@ -129,15 +89,29 @@ def _diagnostic(
     else:
         risk = f"deletes {old_owner.name}"
         protection = f"`applicationDeletionPolicy: Orphan` in the ApplicationGroup of {old_owner.name}"
-    # Long lists are truncated, so the objects that contain data come first.
-    data_kinds = (_NAMESPACE, _STATEFUL_SET, _CLAIM, _VOLUME)
-    objects = sorted(objects, key=lambda identity: (identity.group, identity.kind) not in data_kinds)
-    loss = f"them, and the volume data of {enumerated(volumes)}," if volumes else "them and their data"
+    fix = (
+        f"keep the objects in {old_owner.name}, or move them in two steps: publish only {protection}, wait until "
+        "Argo CD has synced that change, then publish the move"
+    )
+    loss = "them and their data"
+    if volumes:
+        loss = f"them, and any data of {enumerated(list(volumes))},"
+        fix += f"; to delete the data on purpose, {_deletion_steps(volumes)}"
     return Diagnostic(
         Code.OBJECT_MOVED,
         f"Application {new_owner} takes over {counted(len(objects), 'object')} from Application {old_owner}: "
         f"{enumerated(objects)}. Argo CD may delete {loss} when it {risk}.",
-        f"keep the objects in {old_owner.name}, or move them in two steps: publish only {protection}, wait until "
-        "Argo CD has synced that change, then publish the move",
+        fix,
         Severity.ERROR if volumes else Severity.WARNING,
     )
+
+
+def _deletion_steps(volumes: Mapping[ObjectIdentity, VolumeKind]) -> str:
+    """Explain how to turn the move into a removal and a later addition."""
+    # nyl refuses to remove a Namespace that a Release still uses, so the Releases have to leave with it.
+    namespaces = [identity for identity, kind in volumes.items() if kind is VolumeKind.NAMESPACE]
+    if namespaces:
+        removal = f"publish the removal of every Release in {enumerated(namespaces)}"
+    else:
+        removal = f"publish the move without {enumerated(list(volumes))}"
+    return f"{removal}, wait until Argo CD has finished deleting, then restore what you still need"

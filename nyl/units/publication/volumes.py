@@ -3,8 +3,8 @@
 Suppose that a rollback removes a PersistentVolumeClaim. Argo CD prunes it, unless it has a sync option such as
 `Prune=false`. If its whole Application is removed, the option `Delete` applies instead. A plan uses two functions:
 
-* `removed_volumes` finds the *volumes*: the objects whose deletion can lose data, so that a rollback waits. They
-  include PVCs, CRDs, Namespaces and objects of unknown kinds, such as an operator's database.
+* `removed_volumes` finds the *volumes*: the objects whose deletion can lose data, so that a rollback waits.
+  `volume_kinds.py` defines them.
 * `kept_addresses` finds the objects that stay in the cluster, so that a report can list them separately.
 
 Both identify an object by its *address*, such as `Deployment.apps prod/web`.
@@ -14,15 +14,20 @@ from collections.abc import Iterable, Mapping
 
 from msgspec import Struct
 
-from nyl.kubernetes.model.manifests import BUILT_IN_SCOPES, Manifest, kind_of
+from nyl.kubernetes.model.manifests import Manifest, kind_of
+from nyl.kubernetes.model.volume_kinds import VolumeKind, volume_kind
 from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles, is_deleted_with
-from nyl.kubernetes.publication.moves import deletes_claims
 from nyl.units.outcomes import Volume
 
 _NAMESPACE = ("", "Namespace")
 _CRD = ("apiextensions.k8s.io", "CustomResourceDefinition")
-_KUBECTL_NAMES = {("", "PersistentVolumeClaim"): "pvc", ("", "PersistentVolume"): "pv", _CRD: "crd"}
-"""The groups and kinds that are always volumes, with their short names."""
+_KUBECTL_NAMES = {
+    VolumeKind.CLAIM: "pvc",
+    VolumeKind.PERSISTENT_VOLUME: "pv",
+    VolumeKind.STATEFUL_SET: "statefulset",
+    VolumeKind.CRD: "crd",
+}
+"""The volumes that count even if they are protected, with their short names."""
 
 
 class _Removal(Struct, frozen=True):
@@ -143,18 +148,16 @@ def _removal(path: str, manifest: Manifest, old: TreeFiles, new: TreeFiles) -> _
 
 def _volume(removal: _Removal, *, is_protected: bool) -> Volume | None:
     identity = removal.manifest.identity
-    kind = kind_of(removal.manifest.value)
+    kind = volume_kind(removal.manifest)
+    if kind is None:
+        return None
     if kind in _KUBECTL_NAMES:
         return Volume(_KUBECTL_NAMES[kind], identity.name, identity.namespace, is_protected)
-    if kind == ("apps", "StatefulSet") and deletes_claims(removal.manifest):
-        return Volume("statefulset", identity.name, identity.namespace, is_protected)
-    # The remaining kinds are volumes only if they are unprotected. A Namespace is protected by default,
+    # The remaining kinds count only if they are unprotected. A Namespace is protected by default,
     # and counting it would stop the rollback of every new service.
     if is_protected:
         return None
-    if kind == _NAMESPACE:
+    if kind is VolumeKind.NAMESPACE:
         return Volume("namespace", identity.name)
-    if kind in BUILT_IN_SCOPES:  # nyl knows this kind.
-        return None
     resource = f"{identity.kind.lower()}.{identity.group}".removesuffix(".")
     return Volume(resource, identity.name, removal.namespace, is_unknown_kind=True)

@@ -13,6 +13,13 @@ from tests.support.worlds.rollouts import AUTOMATED, claim, deployment, resource
 PROJECT = {"cluster.yaml": CLUSTER, "target.yaml": TARGET, "repository.yaml": REPOSITORY}
 RETAIN, AUTOMATIC = ({"namespace": {"policy": policy}} for policy in ("Retain", "Automatic"))
 NAMESPACE = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "data"}}
+DATABASE = resource("Cluster", "pg", {"storage": {"size": "1Gi"}}, "postgresql.cnpg.io/v1")
+CRD = resource(
+    "CustomResourceDefinition",
+    "clusters.postgresql.cnpg.io",
+    {"group": "postgresql.cnpg.io", "names": {"kind": "Cluster"}, "scope": "Namespaced"},
+    "apiextensions.k8s.io/v1",
+)
 MOUNTING = deployment()
 MOUNTING["spec"]["template"]["spec"]["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": "old"}}]
 PRUNING = {"syncPolicy": AUTOMATED}
@@ -35,10 +42,18 @@ NEVER_PRUNING = {"syncPolicy": AUTOMATED | {"syncOptions": ["Prune=false"]}}
         ({}, [NAMESPACE, stateful_set("Retain")], ["warning"]),
         (RETAIN, [NAMESPACE, stateful_set("Retain")], ["warning"]),
         (RETAIN, [with_sync_options(claim(), "Delete=confirm")], ["warning"]),
-        (AUTOMATIC, [deployment()], ["warning"]),
-        (RETAIN, [resource("Database", "db", {}, "example.com/v1")], ["warning"]),
+        (AUTOMATIC, [deployment()], ["error"]),
+        (RETAIN, [deployment()], ["warning"]),
+        ({}, [DATABASE], ["error"]),
+        (RETAIN, [DATABASE], ["error"]),
+        (RETAIN, [resource("DBInstance", "db", {}, "rds.services.k8s.aws/v1alpha1")], ["error"]),
+        (AUTOMATIC, [with_sync_options(DATABASE, "Delete=false")], ["error"]),
+        (RETAIN, [with_sync_options(DATABASE, "Delete=confirm")], ["warning"]),
+        (RETAIN, [resource("ServiceMonitor", "db", {}, "monitoring.coreos.com/v1")], ["warning"]),
+        (RETAIN, [with_sync_options(DATABASE, "Delete=false")], []),
+        (RETAIN, [CRD], []),
         (RETAIN, [with_sync_options(claim(), "Delete=false")], []),
-        (AUTOMATIC | {"applicationDeletionPolicy": "Orphan"}, [claim(), stateful_set("Delete")], []),
+        (AUTOMATIC | {"applicationDeletionPolicy": "Orphan"}, [claim(), stateful_set("Delete"), DATABASE], []),
     ],
 )
 def test_a_rename_is_an_error_only_if_it_deletes_a_volume(tmp_path, settings, objects, severities):
@@ -66,6 +81,24 @@ def test_a_claim_leaves_a_release_unless_argo_cd_prunes_it_without_asking(tmp_pa
     assert _severities(tmp_path, before, after) == severities
 
 
+@pytest.mark.parametrize("volume", [DATABASE, CRD])
+@pytest.mark.parametrize(("options", "severities"), [("", ["error"]), ("Prune=false", [])])
+def test_a_database_or_crd_leaves_a_pruning_release_only_if_it_is_protected(tmp_path, volume, options, severities):
+    moved = with_sync_options(volume, options)
+    before = _group({"namespace": {"create": False}} | PRUNING) | _release("db", deployment(), moved)
+    after = _release("db", deployment()) | _release("operator", moved, file="two")
+    assert _severities(tmp_path, before, after) == severities
+
+
+@pytest.mark.parametrize(
+    ("settings", "step"),
+    [(RETAIN, "the move without Cluster.postgresql.cnpg.io"), (AUTOMATIC, "the removal of every Release in Namespace")],
+)
+def test_the_error_says_how_to_delete_the_data_on_purpose(tmp_path, settings, step):
+    [move] = _moves(tmp_path, _group(settings) | _release("db", DATABASE), _release("postgres", DATABASE))
+    assert f"to delete the data on purpose, publish {step}" in move.fix
+
+
 def test_a_namespace_does_not_move_while_another_release_has_a_claim_in_it(tmp_path):
     def owned_by(name):
         owner = {"kind": "Release", "applicationGroup": "platform", "release": name}
@@ -90,7 +123,11 @@ def _release(name, *objects, file="one"):
 
 
 def _severities(tmp_path, before, after):
+    return [move.severity.value for move in _moves(tmp_path, before, after)]
+
+
+def _moves(tmp_path, before, after):
     site = Site(tmp_path, PROJECT | before)
     old = TreeFiles.rendered(site.compile())
     found = removal_diagnostics(old, TreeFiles.rendered(site.write(after).compile()))
-    return [each.severity.value for each in found if each.code is Code.OBJECT_MOVED]
+    return [each for each in found if each.code is Code.OBJECT_MOVED]
