@@ -418,12 +418,14 @@ def _leaves(row: dict) -> bool:
 
 
 def _changes(units: dict[str, dict]) -> frozenset[Change]:
-    """The changes that a person reads in the rows of a plan or of a stopped job."""
+    """The changes that a person reads in the rows of a plan or of a stopped job, except for the base's losses."""
     changes = set()
     for name, row in units.items():
-        if _leaves(row):
+        if _leaves(row) and "pendingLosses" not in row:
             changes.add(teardown_of(unit_of(name)))
         for each in row.get("resources", ()):
+            if each in row.get("pendingLosses", ()):
+                continue
             changes.add(Change(Address(unit_of(name), each["address"].removeprefix("terraform_data.")), each["action"]))
     return frozenset(changes)
 

@@ -10,6 +10,8 @@ from tests.scenarios.convergence.steps import (
     Apply,
     Attest,
     Deploy,
+    Merge,
+    Open,
     Plan,
     Promote,
     PromoteNewest,
@@ -61,6 +63,9 @@ EXAMPLES = {
     # Is the change within what was reviewed?
     "new image for an OpenTofu unit": Sequence(tofu=True, reviewer=True, steps=[Push("edit image")]),
     "teardown that no comment showed": Sequence(steps=[Push("remove bucket")]),
+    "teardown that only an unrelated pull request showed": Sequence(
+        steps=[Push("remove bucket"), Open("edit image"), Merge()]
+    ),
     "replacement that no comment showed": Sequence(tofu=True, steps=[Push("upgrade db")]),
     "unseen teardown approved after a killed job": Sequence(
         tofu=True, steps=[Push("remove db"), Deploy(fault="kill-before db")]
