@@ -43,6 +43,9 @@ class DriftRepair(StrEnum):
 
     CONVERGE = "converge"
     MANUAL = "manual"
+    """The repair needs --reapply, and a reconcile exits with code 2 until then."""
+    KEEP = "keep"
+    """Like `MANUAL`, but a reconcile only warns. This is the default of production, and cannot be declared."""
 
 
 class EnvironmentSource(Struct, frozen=True):
@@ -110,7 +113,8 @@ class Environment(Struct, frozen=True):
     protected_refs: tuple[str, ...] | None
     """The refs that a source commit must be reachable from. None means the default branch."""
     allow_unprotected_source: bool
-    drift_repair: DriftRepair
+    drift_repair: DriftRepair | None
+    """None if it is not declared. The default depends on whether the environment is production."""
     admission: Admission
     location: Location
     document: Mapping[str, Any] = {}

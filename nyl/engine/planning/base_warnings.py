@@ -81,6 +81,8 @@ class _BaseWarnings:
             case Code.PROMOTION_NEEDED:  # The Environment's `values` differ from those at its promoted commit.
                 before = workspace.project_at(base).environments.get(name)
                 return before is not None and before.values == workspace.worktree.environments[name].values
+            case Code.UNIT_DRIFTED:  # `nyl verify` has recorded it, and the pull request leaves the unit as it is.
+                return True
             case Code.STATE_MISSING:
                 return False  # A missing state does not depend on the commit, so the base need not be rendered.
             case Code.SOURCE_OVERRIDE_ENDED:

@@ -20,7 +20,7 @@ from nyl.core.text import enumerated
 from nyl.engine.promotion.requirements import Requirements, describe_rejection, missing_evidence, retest_fix
 from nyl.engine.promotion.search import Search
 from nyl.engine.promotion.states import SettledVersion
-from nyl.engine.promotion.unsettled import unsettled_reason
+from nyl.engine.promotion.unsettled import settling_step, unsettled_reason
 from nyl.engine.rules.executions.rollback_holds import is_rolled_back_unit
 from nyl.engine.rules.promotions.overtaking import holds_to_add
 from nyl.engine.rules.promotions.stages import unrecorded_commit_fix
@@ -44,7 +44,7 @@ def unqualified_error(search: Search) -> NylError:
     # If dev has no current version, an automatic request should wait for one, so that advice replaces `fix`.
     is_source_unsettled = not search.request.names_version and search.source_versions.current is None
     if is_source_unsettled:
-        settle = Sentence("run ", command("reconcile", source), " until all units are current, then promote again")
+        settle = settling_step(search.source_versions.snapshot)
         return NylError(code, f"{message} {unsettled_reason(search.source_versions)}", settle)
     return NylError(code, message, fix)
 

@@ -1,10 +1,13 @@
 """Explain why an environment is not settled, and so has no current version to promote."""
 
+from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.model.results import Result
 from nyl.engine.promotion.states import SettledVersions
+from nyl.engine.rules.executions.drift import DRIFTED, drift_of
 from nyl.engine.rules.promotions.overtaking import runs_held_version
 from nyl.engine.rules.resources.attempts import has_attempt
+from nyl.engine.rules.rollbacks.advice import run_steps
 from nyl.state.model.commit_message import (
     ENVIRONMENT,
     OPERATION,
@@ -29,6 +32,21 @@ def unsettled_reason(states: SettledVersions) -> str:
     # No unit has a problem, but `settled` is missing. A reconcile records it only if the Environment itself declares
     # attestations, or the commit declares a PromotionPath from it. The message calls that PromotionPath "the path".
     return f"Environment {snapshot.environment} needs a complete reconcile of a commit that declares the path."
+
+
+def settling_step(snapshot: StateSnapshot) -> str:
+    """Return the fix for a promotion from an environment that is not settled."""
+    name = snapshot.environment
+    reconcile = command("reconcile", name)
+    record = snapshot.environment_record
+    drifted = [unit for unit in (record.ownership if record else ()) if _stored_problem(snapshot, unit) == DRIFTED]
+    if not drifted:
+        return Sentence("run ", reconcile, " until all units are current, then promote again")
+    # A plain reconcile would never be enough in an environment that keeps its drift.
+    reapply = reconcile.with_options(unit=drifted, reapply=True, reason=REASON)
+    holds = run_steps([command("hold", name, unit=unit, reason=REASON) for unit in drifted])
+    then = Sentence("; then run ", reconcile, " and promote again")
+    return Sentence("to discard the manual change, run ", reapply, "; to keep it, ", holds, then)
 
 
 def _waiting_units(states: SettledVersions) -> dict[str, str]:
@@ -56,4 +74,6 @@ def _stored_problem(snapshot: StateSnapshot, unit: str) -> str | None:
     if not (desired and observed and observed.receipt):
         return "not deployed"
     is_current = observed.receipt.execution_key == desired.execution_key and not has_attempt(desired, observed)
-    return None if is_current else "outdated"
+    if not is_current:
+        return "outdated"
+    return DRIFTED if drift_of(observed, snapshot) and not desired.hold else None

@@ -58,7 +58,8 @@ class ForwardOnlyUnits(Struct, frozen=True):
             return self._resolve_lost_history(unit.name, receipt_commit, observed)
         if not is_older:
             return None
-        decision = decide_kept(resolution.decision, receipt_commit, observed, drift_of(observed, self.ledger.snapshot))
+        drift = None if self.rules.keeps_drift(unit.name) else drift_of(observed, self.ledger.snapshot)
+        decision = decide_kept(resolution.decision, receipt_commit, observed, drift)
         return replace(
             resolution,
             decision=decision,

@@ -117,8 +117,9 @@ class Permits(Struct, frozen=True):
 
     def _with_retest(self, unit: CheckedUnit, resolution: Resolution, candidate: Candidate) -> Resolution:
         """Add the test that a current unit has to repeat, and make the unit ready if this run executes it."""
-        rerun_needs_approval = resolution.decision.unsafe
-        retest = due_retest(self.ledger, unit, is_unattended=not rerun_needs_approval)
+        # An execution that only repeats a test must not revert the manual change that production keeps.
+        rerun_needs_person = resolution.decision.unsafe or candidate.drift is not None
+        retest = due_retest(self.ledger, unit, is_unattended=not rerun_needs_person)
         if retest is None:
             return resolution
         resolution = replace(resolution, retest=retest)

@@ -31,6 +31,7 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.exits import Exit
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
+from nyl.engine.execution.reports.drift_reports import reverted_warnings
 from nyl.engine.execution.reports.recreations import recreation_warnings
 from nyl.engine.execution.reports.unit_warnings import condition_warnings, resolution_diagnostics
 from nyl.engine.model.results import EnvironmentReport, UnitReport
@@ -104,6 +105,7 @@ def _run_diagnostics(finished: FinishedRun) -> list[Diagnostic]:
     diagnostics += finished.ledger.takeover.warnings  # from importing dead runs
     diagnostics += _with_source_and_limits(finished, stopped_unit_warnings)
     diagnostics += _restored_unit_warnings(finished)
+    diagnostics += reverted_warnings(finished.outcome, snapshot)
     remote_state_waits = blocked_reader_warnings(finished.prepared, finished.resolutions, finished.ledger, rows)
     diagnostics += _with_source_and_limits(finished, remote_state_waits)
 

@@ -3,10 +3,11 @@
 `plan`, `status` and `reconcile` all show these. A pull request gets no comment for one that its base branch has too.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 
 from nyl.core.diagnostics import Diagnostic
 from nyl.engine.execution.reports.attestation_reports import AttestationReports
+from nyl.engine.execution.reports.drift_reports import kept_drift_warnings
 from nyl.engine.execution.reports.moved_repository import moved_repository_warnings
 from nyl.engine.execution.scheduling.record_changes import step_warnings
 from nyl.engine.model.results import UnitReport
@@ -23,7 +24,7 @@ def standing_warnings(
     prepared: PreparedEnvironment,
     resolutions: Mapping[str, Resolution],
     ledger: Ledger,
-    rows: Iterable[UnitReport],
+    rows: Sequence[UnitReport],
     options: RunOptions = _NO_OPTIONS,
     *,
     fails_on_attestations: bool = False,
@@ -37,6 +38,7 @@ def standing_warnings(
         *step_warnings(prepared, resolutions, ledger),
         *moved_repository_warnings(prepared, resolutions, ledger),
         *attestations.diagnostics(rows, fails=fails_on_attestations),
+        *kept_drift_warnings(prepared, resolutions, ledger, rows),
     )
     about_defaults = unrendered_default_warnings(prepared.rendered.project.config)
     return (*prepared.notices, *about_defaults, *with_run_options(about_state, prepared.name, options))

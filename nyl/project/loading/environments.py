@@ -180,7 +180,7 @@ def _environment(
         state=_state(name, spec.get("state", {}), location, repositories),
         protected_refs=tuple(protected) if protected is not None else None,
         allow_unprotected_source=spec.get("allowUnprotectedSource", False),
-        drift_repair=DriftRepair(spec.get("driftRepair", "converge")),
+        drift_repair=DriftRepair(spec["driftRepair"]) if "driftRepair" in spec else None,
         admission=Admission(tuple(admission.get("passthrough", ("*",))), tuple(admission.get("secrets", ("*",)))),
         location=location,
         document=_jinja_document(name, labels, spec),

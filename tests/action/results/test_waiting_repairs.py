@@ -56,6 +56,8 @@ def test_the_step_passes_and_keeps_its_outputs(tmp_path):
         ({"approve": (f"dev/db={KEY}",)}, False),
         ({"fail_on_waiting": True}, False),
         ({"run_stages": ()}, False),
+        ({"run_stages": (), "require_review": True}, True),
+        ({"run_stages": (), "require_review": True, "environments": ("dev", "prod")}, False),
     ],
 )
 def test_only_a_stage_that_did_not_approve_the_repair_passes(inputs, passes):

@@ -30,7 +30,7 @@ def group(name: str, defaults: str, selector: str = "{matchLabels: {stage: dev}}
 def test_fields_default_as_documented(tmp_path: Path) -> None:
     found = environment_of(tmp_path)
     assert (found.source, found.protected_refs) == (EnvironmentSource(), None)
-    assert (found.allow_unprotected_source, found.drift_repair) == (False, DriftRepair.CONVERGE)
+    assert (found.allow_unprotected_source, found.drift_repair) == (False, None)
     assert (found.admission, found.state.repository, found.state.path) == (Admission(), None, "")
     assert found.state.desired_ref == "refs/heads/nyl/dev/desired"
     assert found.state.observed_ref == "refs/heads/nyl/dev/observed"
@@ -112,7 +112,7 @@ def test_groups_give_defaults_and_the_environment_wins(tmp_path: Path) -> None:
 
 def test_groups_of_other_environments_give_nothing(tmp_path: Path) -> None:
     other = group("g", "driftRepair: manual", "{matchLabels: {stage: production}}")
-    assert environment_of(tmp_path, g=other).drift_repair is DriftRepair.CONVERGE
+    assert environment_of(tmp_path, g=other).drift_repair is None
 
 
 def test_the_state_of_an_environment_replaces_that_of_its_group_whole(tmp_path: Path) -> None:

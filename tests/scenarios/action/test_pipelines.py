@@ -140,6 +140,7 @@ def test_a_failing_plan_fails_other_runs_until_its_unit_is_held(world, github):
 
 @pytest.mark.long
 def test_drift_names_its_pipeline_and_any_merge_repairs_it(world, github):
+    team_environment(world, "a", "prod", driftRepair="converge")
     release(world, "a", "v1", verify="[ {{ values.stage }} != prod ] || exit 2").nyl("update", "github")
     world.commit()
     world.reconcile("-e", "a-staging", "-e", "a-prod")

@@ -57,9 +57,11 @@ def test_a_tag_marks_the_image_that_prod_runs_and_a_deleted_image_is_not_deploye
     world.nyl("verify", *PROD)
     registry.retag("kept", "prod", second)
     assert "The tag prod has moved." in world.nyl("verify", *PROD, exits=3).stdout
-    world.reconcile(*PROD)
+    repair = (*PROD, "--unit", "keep-image", "--reapply", "--reason", "drift")
+    world.reconcile(*repair)
     registry.delete("kept", first)
     assert "NYL-VERIFY-DRIFT" in world.report("verify", *PROD, exits=3).codes
+    world.reconcile(*repair, exits=3)
     assert world.reconcile(*PROD, exits=None).verdicts("prod") == {"keep-image": "failed", "deploy": "blocked"}
 
 

@@ -130,8 +130,11 @@ def test_prod_waits_for_the_digest_of_each_change_and_of_each_removal(running: P
     (running.states / "prod/database.tfstate").unlink()
     running.nyl("state", "forget", "-e", "prod", "--unit", "database", "--claims")
     running.report("verify", "-e", "prod", exits=3)
-    assert verdicts(running.reconcile("-e", "prod", exits=2), "prod")["database"] == "awaiting-approval"
-    running.reconcile("-e", "prod", "--approve", f"database={digest(running, 'database')}")
+    repair = ("-e", "prod", "--unit", "database", "--reapply")
+    assert verdicts(running.reconcile(*repair, "--reason", "lost", exits=2), "prod")["database"] == "awaiting-approval"
+    planned = running.plan(*repair).json["environments"]["prod"]["units"]["database"]["changeDigest"]
+    running.reconcile(*repair, "--reason", "lost", "--approve", f"database={planned}")
+    running.reconcile("-e", "prod")
     prod_goes(running)
 
 

@@ -112,6 +112,7 @@ class TestPause:
         assert staged.ran() == ["mail", "cart"]
 
     def test_a_drift_repair_and_a_preview_pass(self, staged: World) -> None:
+        staged.environment("prod", driftRepair="converge")
         previews.service(previews.template(staged)).unit(
             "mail", idempotent=True, verify=["sh", "-c", "exit 2"]
         ).commit()

@@ -60,6 +60,7 @@ from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.resolution.source_checks import check_source
 from nyl.engine.rules.advice.repeat_commands import for_one_environment
 from nyl.engine.rules.advice.run_options import RunOptions
+from nyl.engine.rules.executions.drift import drift_repair_of
 from nyl.engine.rules.executions.run_rules import RunRules
 from nyl.engine.rules.plans.approvals import Approvals
 from nyl.engine.rules.plans.approvers import Approver
@@ -421,7 +422,8 @@ class ReconcileRun(Run):
     def _run_rules(self, limits: RunLimits) -> RunRules:
         return RunRules(
             run=self._transaction.run,
-            drift_repair=self._prepared.environment.drift_repair,
+            drift_repair=drift_repair_of(self._prepared.environment),
+            named=self._prepared.named_by_person(limits.only),
             only=limits.only,
             reapplied=self._reapplied,
             reason=self._request.reason or "",

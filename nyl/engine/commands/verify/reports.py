@@ -17,14 +17,12 @@ from nyl.engine.commands.verify.results import INCONCLUSIVE_FINDINGS
 from nyl.engine.model.results import EnvironmentReport, Finding, UnitReport
 from nyl.engine.model.stops import Cause, NeededOptions, Stop
 from nyl.engine.rules.advice.next_steps import execution_step
-from nyl.engine.rules.executions.drift import DRIFTED
+from nyl.engine.rules.executions.drift import DRIFTED, KEEP_CHANGE, WHY_UNREPAIRED
 from nyl.engine.rules.rollbacks.pause_messages import pause_warning, resume_step
 from nyl.project.resources import DriftRepair, Environment
 from nyl.project.units import ApprovalPolicy
 from nyl.state.model.documents import DesiredUnit, LifecycleState, Pause
 lazy from nyl.units.remedies import remedy
-
-_KEEP_CHANGE = "to keep the change, add it to the code"
 
 
 class DriftedUnit(Struct, frozen=True):
@@ -132,8 +130,8 @@ def _next_action(drifted: DriftedUnit) -> str:
         return "it is held and will not be repaired until the hold is lifted"
     if drifted.repaired:
         return "it was repaired with nyl exec, so the next nyl reconcile waits for an approval of the change"
-    if drifted.repair is DriftRepair.MANUAL:
-        return "automatic repair is disabled (driftRepair: manual)"
+    if drifted.repair is not DriftRepair.CONVERGE:
+        return WHY_UNREPAIRED[drifted.repair]
     if drifted.policy is not None:
         return "the next nyl reconcile waits for an approval (approval: manual)"
     if not drifted.safe:
@@ -149,21 +147,21 @@ def _drift_fix(drifted: DriftedUnit) -> str:
     unit = drifted.document.unit.name
     if drifted.document.lifecycle is LifecycleState.HELD:
         resume = command("resume", environment, unit=unit)
-        return Sentence(_KEEP_CHANGE, " first; run ", resume, " to allow the repair")
+        return Sentence(KEEP_CHANGE, " first; run ", resume, " to allow the repair")
     # After `nyl exec`, an approval is enough to run the unit, so even `driftRepair: manual` needs no --reapply.
     reconcile_options = NeededOptions(
         approval=drifted.needs_approval,
-        reapply=drifted.repair is DriftRepair.MANUAL and not drifted.repaired,
+        reapply=drifted.repair is not DriftRepair.CONVERGE and not drifted.repaired,
         has_plan=drifted.has_plan,
         inputs_digest=drifted.document.execution_key,
     )
     how_to_reconcile = execution_step(environment, unit, Stop(Cause.DRIFTED, lifted_by=reconcile_options))
     verify = Phrase(Sentence(command("verify", environment)), in_workflow="the drift check")
     discard = Sentence("; to discard the change, revert it manually and run ", verify, " again, or ", how_to_reconcile)
-    # With `driftRepair: manual`, no reconcile repairs the drift automatically, so do not advise a hold. A hold would
-    # stop the environments that CI deploys after this one.
-    if drifted.repair is DriftRepair.MANUAL:
-        return Sentence(_KEEP_CHANGE, discard)
+    # If no reconcile repairs the drift automatically, do not advise a hold. A hold would stop the environments that CI
+    # deploys after this one.
+    if drifted.repair is not DriftRepair.CONVERGE:
+        return Sentence(KEEP_CHANGE, discard)
     hold = command("hold", environment, unit=unit, reason=REASON)  # `REASON` is the placeholder "<text>".
     then_resume = "; after that merge, resume the unit, check its plan and deploy it"
-    return Sentence(_KEEP_CHANGE, ", and until that is merged, hold the unit: run ", hold, then_resume, discard)
+    return Sentence(KEEP_CHANGE, ", and until that is merged, hold the unit: run ", hold, then_resume, discard)

@@ -56,6 +56,7 @@ from nyl.engine.prepare.units.units import recovery_policy
 from nyl.engine.resolution.dead_runs import read_state_or_wait_for_import
 from nyl.engine.rules.advice.attestations import failed_attestations
 from nyl.engine.rules.advice.repeat_commands import redeploy_command
+from nyl.engine.rules.executions.drift import drift_repair_of
 from nyl.engine.rules.executions.exec_repairs import effective_policy, repair_of
 from nyl.engine.rules.promotions.attestation_status import environment_attestation_reports, unit_attestation_reports
 from nyl.engine.rules.promotions.attestations import upstream_runs
@@ -116,7 +117,7 @@ def verify(workspace: Workspace, request: VerifyRequest) -> Report:
     def section(name: str) -> Job[EnvironmentReport]:
         declared = workspace.worktree.environments[name]
         rendered = invocation.rendered.get(name)
-        repair = rendered.environment.drift_repair if rendered else declared.drift_repair
+        repair = drift_repair_of(rendered.environment if rendered else declared)
         try:
             store = invocation.states.store(declared)
             transaction = Transaction(workspace, store, _OPERATION, identity, request.wait_lease)

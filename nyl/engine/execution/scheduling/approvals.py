@@ -46,7 +46,7 @@ _NO_EFFECT_REASONS = {
     DecisionStatus.HELD: "it is held, and an approval does not lift the hold",
     DecisionStatus.FAILED: "it failed and requires `nyl recover`",
     DecisionStatus.UNCERTAIN: "it is uncertain and requires `nyl recover`",
-    DecisionStatus.DRIFTED: "it is drifted, and `driftRepair: manual` requires --reapply",
+    DecisionStatus.DRIFTED: "it is drifted, and a repair requires --reapply without `driftRepair: converge`",
 }
 
 

@@ -160,6 +160,12 @@ class PreparedEnvironment(Struct, frozen=True, dict=True):
         has_fingerprint_command = bool(self.contents[name].inputs.fingerprint)
         return has_fingerprint_command or hasattr(self.units[name].driver, "complete")
 
+    def named_by_person(self, selected: frozenset[str] | None) -> frozenset[str]:
+        """Return the `selected` units, unless `nyl rollback --unit` has chosen them, as it does a unit's consumers."""
+        if selected is None or self.source.restoration is not None:
+            return frozenset()
+        return selected
+
     def why_leaving(self, unit: str) -> LeavingReason:
         """Return why a recorded unit is not in the ownership set."""
         rendering = self.rendered.rendering

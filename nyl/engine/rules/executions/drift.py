@@ -4,15 +4,33 @@ from collections.abc import Iterable, Mapping
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
-from nyl.core.sentences import Sentence, parts_of
+from nyl.core.sentences import REASON, Sentence, command, parts_of
 from nyl.engine.model.results import Action, Result, UnitReport, UnitState
 from nyl.engine.model.stops import DRIFT, Cause, NeededOptions, Stop
 from nyl.engine.rules.advice.next_steps import execution_step
+from nyl.project.resources import DriftRepair, Environment
 from nyl.state.model.documents import Observation, ObservationType, ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
+from nyl.units.terraform.layouts.names import is_production
 
 DRIFTED = "drifted"
 CLEAN = "clean"
+KEEP_CHANGE = "to keep the change, add it to the code"
+WHY_UNREPAIRED = {
+    DriftRepair.MANUAL: "automatic repair is disabled (driftRepair: manual)",
+    DriftRepair.KEEP: "a production environment keeps manual changes unless it sets `driftRepair: converge`",
+}
+"""The explanation for each setting with which a repair needs --reapply."""
+
+
+def drift_repair_of(environment: Environment) -> DriftRepair:
+    """Return the declared `driftRepair`, or else its default."""
+    if environment.drift_repair is not None:
+        return environment.drift_repair
+    # A preview may be named after a branch, such as `fix-prod-login`.
+    if not environment.is_preview and is_production(environment.name, environment.labels.get("stage")):
+        return DriftRepair.KEEP
+    return DriftRepair.CONVERGE
 
 
 def drift_of(latest: ObservedUnit | None, snapshot: StateSnapshot) -> str | None:
@@ -68,6 +86,32 @@ def drift_warnings(environment: str, units: Iterable[UnitReport]) -> tuple[Diagn
         for unit in units
         if unit.verdict in (Result.DRIFTED, UnitState.DRIFTED) or unit.cause is Cause.DRIFTED
     )
+
+
+def kept_drift_warning(environment: str, unit: str, drift: str, repair: NeededOptions) -> Diagnostic:
+    """Warn that production keeps a unit's drift. `repair` has the options that would repair it."""
+    message = f"unit {unit} has {_drifted(drift)}; {WHY_UNREPAIRED[DriftRepair.KEEP]}"
+    discard = execution_step(environment, unit, Stop(Cause.DRIFTED, lifted_by=repair))
+    fix = Sentence(KEEP_CHANGE, "; to discard it, ", discard)
+    return Diagnostic(Code.UNIT_DRIFTED, message, fix, Severity.WARNING, environment, unit)
+
+
+def planned_revert_warning(environment: str, unit: str, drift: str) -> Diagnostic:
+    """Warn that a plan may execute a drifted unit."""
+    message = f"unit {unit} has {_drifted(drift)}; deploying it reverts the manual change, unless the code has it too"
+    fix = Sentence(KEEP_CHANGE, " first, or run ", command("hold", environment, unit=unit, reason=REASON))
+    return Diagnostic(Code.DRIFT_REVERTED, message, fix, Severity.WARNING, environment, unit)
+
+
+def reverted_warning(environment: str, unit: str, drift: str) -> Diagnostic:
+    """Warn that a run has executed a drifted unit for another reason than its drift."""
+    message = f"unit {unit} had {_drifted(drift)}; this run has reverted the manual change, unless the code has it too"
+    fix = "if you still need the change, add it to the code"
+    return Diagnostic(Code.DRIFT_REVERTED, message, fix, Severity.WARNING, environment, unit)
+
+
+def _drifted(drift: str) -> str:
+    return DRIFTED if drift == DRIFTED else f"{DRIFTED} ({drift})"
 
 
 def _message(unit: UnitReport) -> str:

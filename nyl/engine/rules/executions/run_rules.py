@@ -10,6 +10,8 @@ A unit that has to run may need an approval (`_apply_approval`). A current unit 
     Decision.drifted    It has drifted. The execution is then a *drift repair*, which `RunRules.repairs` allows.
 
 With --reapply or drift, the decision also gets `restores`, which tells the driver to undo any drift.
+
+By default, production *keeps* drift: `db` stays current, so it stops no release. Only its own changes deploy it again.
 """
 
 from collections.abc import Mapping
@@ -20,6 +22,7 @@ from nyl.core.sentences import Clauses, Phrase, Sentence
 from nyl.core.structs import replace
 from nyl.engine.model.stops import DRIFT, Cause, NeededOptions, Stop, failure_stop
 from nyl.engine.rules.executions.decision import Decision, DecisionStatus, drifted_decision
+from nyl.engine.rules.executions.drift import WHY_UNREPAIRED
 from nyl.engine.rules.executions.exec_repairs import repair_approval_reason
 from nyl.engine.rules.executions.older_secrets import OlderFile, older_secret_stop
 from nyl.engine.rules.plans import approvals
@@ -45,7 +48,9 @@ class RunRules(Struct, frozen=True):
     run: str | None = None
     """The ID of this run, or None for a read-only command."""
     drift_repair: DriftRepair = DriftRepair.CONVERGE
-    """The Environment's `driftRepair`. With `converge`, a reconcile repairs drift automatically."""
+    """The Environment's `driftRepair`, or its default. With `converge`, a reconcile repairs drift automatically."""
+    named: frozenset[str] = frozenset()
+    """The units that a person has named with --unit. A rollback's selection does not count."""
     only: frozenset[str] | None = None
     """The units that `nyl reconcile --unit` selects. The drift of other units is only reported."""
     reapplied: frozenset[str] = frozenset()
@@ -82,6 +87,11 @@ class RunRules(Struct, frozen=True):
         """Return whether a unit needs --approve because it could undo a deployment that this clone has not seen."""
         # Only Terraform's state shows whether someone else has deployed a unit. Its plan is checked against that.
         return self.may_undo_deployments and not has_terraform_state and unit not in self.allowed_to_undo
+
+    def keeps_drift(self, unit: str) -> bool:
+        """Return whether an unchanged unit counts as current despite its drift."""
+        # Exit code 0 would tell a person who has named the unit that it is repaired.
+        return self.drift_repair is DriftRepair.KEEP and self.repairs and unit not in self.named
 
     def may_retest(self, unit: str) -> bool:
         """Return whether this run may repeat a unit's outdated test, with or without executing the unit."""
@@ -169,7 +179,7 @@ def _permit_current(candidate: Candidate, rules: RunRules) -> Decision:
     if candidate.repair is not None:
         after_exec = Decision(DecisionStatus.READY, Clauses(_CHANGED_WITH_EXEC), drifted=has_drift, repaired=True)
         return _apply_approval(candidate, rules, after_exec)
-    if has_drift:
+    if has_drift and not rules.keeps_drift(candidate.unit):
         return _permit_drifted(candidate, rules)
     return candidate.decision
 
@@ -193,7 +203,7 @@ def _permit_ready(candidate: Candidate, rules: RunRules) -> Decision:
     retries_drift_repair = has_drift and candidate.keyed
     if retries_drift_repair:
         decision = replace(decision, drifted=True)
-    undoes_drift = decision.drifted or (has_drift and rules.drift_repair is DriftRepair.CONVERGE)
+    undoes_drift = decision.drifted or (has_drift and rules.drift_repair is not DriftRepair.MANUAL)
     if undoes_drift or candidate.unit in rules.reapplied:
         decision = replace(decision, restores=True)
     return _apply_approval(candidate, rules, decision)
@@ -229,8 +239,8 @@ def _permit_drifted(candidate: Candidate, rules: RunRules) -> Decision:
     # If --unit excludes the unit, its drift is only reported. A selected consumer can still read its receipt.
     if rules.only is not None and candidate.unit not in rules.only:
         return drifted_decision(reason, reapply_options)
-    if rules.drift_repair is DriftRepair.MANUAL:
-        return drifted_decision(Clauses(reason, "automatic repair is disabled (driftRepair: manual)"), reapply_options)
+    if rules.drift_repair is not DriftRepair.CONVERGE:
+        return drifted_decision(Clauses(reason, WHY_UNREPAIRED[rules.drift_repair]), reapply_options)
     if not rules.repairs:
         return replace(rerun, status=DecisionStatus.DRIFTED)
     return rerun

@@ -145,6 +145,7 @@ def test_headline_and_summary_report_what_was_found() -> None:
         (desired(), False, DriftRepair.CONVERGE, "waits for an approval", "nyl reconcile -e dev --approve db`"),
         (desired(), True, DriftRepair.MANUAL, "automatic repair is disabled", "--unit db --reapply --reason <text>`"),
         (desired(), False, DriftRepair.MANUAL, "automatic repair is disabled", "--reason <text> --approve db`"),
+        (desired(), True, DriftRepair.KEEP, "`driftRepair: converge`", "--unit db --reapply --reason <text>`"),
         (HELD, True, DriftRepair.CONVERGE, "it is held", "nyl resume -e dev --unit db"),
     ],
 )

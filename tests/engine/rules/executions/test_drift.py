@@ -5,10 +5,23 @@ import pytest
 from nyl.core.structs import replace
 from nyl.engine.model.results import Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, NeededOptions, Stop
-from nyl.engine.rules.executions.drift import drift_of, drift_warnings, outdated_observations
+from nyl.engine.rules.executions.drift import drift_of, drift_repair_of, drift_warnings, outdated_observations
+from nyl.project.resources import DriftRepair, StateLocation
 from nyl.state.model.documents import Observation, ObservationType, ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
-from tests.engine.builders import EARLIER, KEY, NOW, OTHER_KEY, RUN, desired, identity, observed, receipt, snapshot
+from tests.engine.builders import (
+    EARLIER,
+    KEY,
+    NOW,
+    OTHER_KEY,
+    RUN,
+    desired,
+    environment,
+    identity,
+    observed,
+    receipt,
+    snapshot,
+)
 
 KNOWN = observed(receipt=receipt())
 RENEWED = observed(receipt=receipt(run=RUN))
@@ -80,3 +93,19 @@ def test_a_drifted_unit_is_reported_with_what_repairs_it(verdict, stop, options)
 
 def test_other_units_are_not_reported_as_drifted() -> None:
     assert drift_warnings("dev", [UnitReport("db", "Command", Result.CURRENT)]) == ()
+
+
+@pytest.mark.parametrize(
+    ("declared", "repair"),
+    [
+        (environment("staging", drift_repair=None), DriftRepair.CONVERGE),
+        (environment("pre-prod", drift_repair=None), DriftRepair.CONVERGE),
+        (environment("prd-eu", drift_repair=None), DriftRepair.KEEP),
+        (environment("eu", {"stage": "production"}, drift_repair=None), DriftRepair.KEEP),
+        (environment("prod", drift_repair=DriftRepair.CONVERGE), DriftRepair.CONVERGE),
+        (environment("prod", drift_repair=DriftRepair.MANUAL), DriftRepair.MANUAL),
+        (environment("fix-prod", drift_repair=None, state=StateLocation.of_preview("fix-prod")), DriftRepair.CONVERGE),
+    ],
+)
+def test_only_production_keeps_drift_by_default(declared, repair) -> None:
+    assert drift_repair_of(declared) is repair

@@ -28,6 +28,7 @@ UNSAFE = replace(PLAIN, safe=False)
 GONE = "the table is gone"
 DIGEST = "sha256:" + "d" * 64
 REPAIRS_NOTHING = RunRules(drift_repair=DriftRepair.MANUAL)
+PRODUCTION = RunRules(drift_repair=DriftRepair.KEEP)
 APPROVED = RunRules(approved={"db": Consent(KEY)})
 OUTDATED = RunRules(approved={"db": Consent(OTHER_KEY)})
 REPAIRS_APPROVED = replace(REPAIRS_NOTHING, approved=APPROVED.approved)
@@ -69,6 +70,11 @@ CASES: list[tuple[str, Candidate, RunRules, DecisionStatus, str]] = [
         DRIFTED,
         "driftRepair",
     ),
+    ("drifted in production", drifted(), PRODUCTION, DecisionStatus.CURRENT, ""),
+    ("drifted in production, named", drifted(), replace(PRODUCTION, named=frozenset({"db"})), DRIFTED, "converge"),
+    ("status of drift in production", drifted(), replace(PRODUCTION, repairs=False), DRIFTED, "converge"),
+    ("changed in production", drifted(CHANGED), PRODUCTION, DecisionStatus.READY, "no receipt"),
+    ("forced in production", drifted(), replace(FORCED, drift_repair=DriftRepair.KEEP), DecisionStatus.READY, "rotate"),
     ("drifted, named", drifted(), RunRules(only=frozenset({"db"})), DecisionStatus.READY, "drifted"),
     ("drifted, not named", drifted(), RunRules(only=frozenset({"web"})), DRIFTED, "drifted: the table is gone"),
     ("drifted, not safe, not named", drifted(UNSAFE), RunRules(only=frozenset({"web"})), DRIFTED, "drifted"),
