@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.scenarios.action.test_deploy_operation import STEP, live, release, start, summary
+from tests.scenarios.action.test_deploy_operation import STEP, deploy, live, release, start, summary
 from tests.support.actions.hosting import Hosting
 from tests.support.servers.git_host import serve_git_host
 
@@ -16,7 +16,8 @@ def github(world):
     """The reviewer has approved the job of the broken v2."""
     with serve_git_host(world) as host:
         github = Hosting(host, reviewed=("production",))
-        release(world.environment("staging").environment("production"), "v1", idempotent=True)
+        world.environment("staging").environment("production", protectedRefs=["main", "hotfix"])
+        release(world, "v1", idempotent=True)
         start(world, "staging", "production")
         world.reconcile("-e", "staging", "-e", "production")
         release(world, "v2", idempotent=True).commit(push=False)
@@ -44,3 +45,13 @@ def test_no_other_form_passes_the_rollback(world, github):
     assert not github.dispatch("nyl-approve", environment="production")
     assert not github.dispatch("nyl-reconcile", skip="staging")
     assert live(world) == "v1"
+
+
+def test_a_hotfix_passes_the_rollback_and_does_not_end_it(world, github):
+    world.git("checkout", "-b", "hotfix", "HEAD^")
+    release(world, "fixed", idempotent=True).commit(branch="hotfix")
+    world.git("checkout", "main")
+    assert (deploy(github, "hotfix"), live(world)) == (True, "fixed"), github.log
+
+    assert (github.dispatch("nyl-reconcile", skip="staging"), live(world)) == (False, "fixed")
+    assert "NYL-STAGE-ROLLED-BACK" in summary(github)
