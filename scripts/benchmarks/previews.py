@@ -24,6 +24,9 @@ spec: {unitSelector: {matchLabels: {team: t0}}, values: {replicas: 1}, ttl: 3d}
 def previews(bench: Bench) -> Iterator[Row]:
     """Count each job's operations in a new depth-1 clone, first without a template and then with the previews."""
     world = NylWorld.lay(bench.folder / "previews", bench.nyl, 2, fields=TEARDOWN)
+    previewed = world.work / "units/u0000.yaml"
+    previewed.write_text(previewed.read_text() + "  claims: ['u0000/{{ environment.metadata.name }}']\n")
+    world.push("Claim the resources of the previewed unit")
     world.reconcile().once()
     with serve(world.folder, world.environ) as server:
         without = dict(_reconciles(world, server))

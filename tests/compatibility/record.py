@@ -457,10 +457,10 @@ def record_previews(world: World, fixture: Path) -> None:
     """
     base = template(world, ttl="9999d").commit("Declare a template for previews")
     world.git("switch", "-q", "--detach")
-    head = service(world, "storefront").commit("Add a storefront", branch="storefront")
+    head = service(world, "storefront", claims=None).commit("Add a storefront", branch="storefront")
     event = pull_request(head, head=head, base=base, branch="storefront")
     (fixture / "preview-comment.md").write_text(posted_comment(world, event, Pull(head_sha=head), command="preview"))
-    service(world, "storefront", script="exit 1").commit("Break the storefront", push=False)
+    service(world, "storefront", script="exit 1", claims=None).commit("Break the storefront", push=False)
     world.nyl("preview", "up", "pr-8", exits=3)
     world.git("push", "-q", "origin", ":storefront")
     world.git("switch", "-q", "main")
@@ -472,7 +472,7 @@ def record_failed_push(world: World) -> None:
     The unit `search` has a claim, and is the same in both pushes.
     """
     world.git("switch", "-q", "--detach")
-    service(world, "storefront")
+    service(world, "storefront", claims=None)
     service(world, "search", claims=[f"search/{NAME}"]).commit("Add a storefront with a search", push=False)
     world.nyl("preview", "up", "trial")
     queue = '"$HOME/../$1.queue"'

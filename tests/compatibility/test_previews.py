@@ -51,10 +51,10 @@ def trial(world: World) -> World:
 
 
 @since_0_4
-def test_a_removal_tears_down_a_failed_push_and_the_success_before_it(trial: World) -> None:
-    down(trial, "trial", cwd=fresh_clone(trial))
+def test_a_removal_tears_down_the_success_and_skips_a_failed_push_without_claims(trial: World) -> None:
+    assert "NYL-PREVIEW-SHARED" in down(trial, "trial", cwd=fresh_clone(trial)).codes
 
-    assert list(trial.tmp.glob("trial.*")) == []
+    assert [file.name for file in trial.tmp.glob("trial.*")] == ["trial.queue"]
     assert "refs/nyl-previews/trial" not in trial.refs()
 
 

@@ -106,9 +106,9 @@ def removal_of_units(world: World, units: int) -> Counter[str]:
 
 
 def removal_of_preview(world: World, units: int) -> Counter[str]:
-    template(world.environment())
+    template(world.environment(unitSelector={"matchLabels": {"dev": "true"}}))
     for number in range(units):
-        service(world, f"u{number}")
+        service(world, f"u{number}", claims=None)
     up(world.initialise())
     assert services(world, "u0") == ["pr-7"]
     copies = ledger_copies(lambda: remove_preview(workspace(world), TeardownRequest("pr-7", everything=True)))

@@ -89,7 +89,7 @@ def _deploy(
     (name,) = request.selection.names
     commit = head_commit(workspace)
     template = _select_template(workspace.project_at(commit), template_name, existing)
-    problems = _validate_template(workspace, commit, template, name)
+    problems = _validate_template(states, commit, template, name)
     if any(problem.severity is Severity.ERROR for problem in problems):
         return EnvironmentReport(name, diagnostics=problems)
     record = PreviewRecord(template.name, commit, workspace.clock.now() + template.ttl, template.labels, template.spec)
@@ -329,11 +329,10 @@ def _check_publication_unmoved(snapshot: StateSnapshot, project: Project) -> Non
                 check_same_place(document.spec, project)
 
 
-def _validate_template(
-    workspace: Workspace, commit: str, template: EnvironmentTemplate, name: str
-) -> tuple[Diagnostic, ...]:
+def _validate_template(states: States, commit: str, template: EnvironmentTemplate, name: str) -> tuple[Diagnostic, ...]:
+    workspace = states.workspace
     tree = partial(workspace.content(commit).source_tree, workspace.objects, workspace.cache)
-    return template_problems(workspace, workspace.project_at(commit), template, tree, name)
+    return template_problems(workspace, workspace.project_at(commit), template, tree, name, states)
 
 
 def _create_state(states: States, request: ReconcileRequest, record: PreviewRecord) -> None:

@@ -1,4 +1,4 @@
-"""A template decides whether its Commands need `claims`."""
+"""A Command needs `claims` if its template requires them, or if a declared environment runs it too."""
 
 from tests.engine.rules.tables import table
 from tests.support.worlds.previews import NAME, PREVIEWED, template
@@ -15,5 +15,24 @@ from tests.support.worlds.previews import NAME, PREVIEWED, template
     },
 )
 def test_required_claims_reject_only_a_selected_teardown_without_them(world, required, spec, codes):
-    template(world.environment(), requireClaims=required).unit("db", **{"labels": PREVIEWED} | spec)
+    template(world, requireClaims=required).unit("db", **{"labels": PREVIEWED} | spec)
     assert world.report("validate", exits=1 if codes else 0).codes == codes
+
+
+PROFILE = "env AWS_PROFILE=$NYL_ENVIRONMENT rm /data/shop"
+SHARED = {"NYL-PREVIEW-SHARED"}
+
+
+@table(
+    "spec, codes",
+    {
+        "a profile with the name": ({"teardown": PROFILE}, SHARED),
+        "a backup with the name": ({"teardown": "cp shop backup-$NYL_ENVIRONMENT.sql; rm shop"}, SHARED),
+        "a resource with the name": ({"teardown": f"dropdb shop-{NAME}"}, SHARED),
+        "claims": ({"teardown": PROFILE, "claims": [NAME]}, set()),
+        "no teardown": ({}, set()),
+    },
+)
+def test_validation_lists_a_teardown_without_claims_that_dev_runs_too(world, spec, codes):
+    template(world.environment()).unit("db", script="echo $NYL_ENVIRONMENT > owner", labels=PREVIEWED, **spec)
+    assert world.report("validate").codes == codes

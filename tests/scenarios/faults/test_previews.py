@@ -26,7 +26,10 @@ from tests.support.worlds.declarations import command, resource
 from tests.support.worlds.previews import NAME
 
 DAY = 86_400.0
-FLEET = (UnitPlan("database", teardown="manual", retain=True), UnitPlan("worker", "inspect", "converge", "database"))
+FLEET = (
+    UnitPlan("database", teardown="manual", retain=True, has_claims=True),
+    UnitPlan("worker", "inspect", "converge", "database", has_claims=True),
+)
 """`dev` and the previews run the same units."""
 UP, DOWN, PRUNE = ("preview", "up", "pr-1"), ("preview", "down", "pr-1"), ("preview", "prune")
 EFFECTS = [

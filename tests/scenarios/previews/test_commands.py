@@ -35,8 +35,8 @@ def resources(world):
 @pytest.mark.long
 def test_a_removal_cleans_up_after_every_failed_push(project):
     push(project, f"touch {WEB}", f"rm -f {WEB}")
-    push(project, f"touch {QUEUE}; false", f"rm -f {QUEUE}", exits=3)
-    push(project, f"touch {NAME}.cache; false", f"rm -f {NAME}.cache", exits=3)
+    push(project, f"touch {QUEUE}; false", f"rm -f {QUEUE}", claims=[QUEUE], exits=3)
+    push(project, f"touch {NAME}.cache; false", f"rm -f {NAME}.cache", claims=[QUEUE, f"{NAME}.cache"], exits=3)
     project.git("push", "-q", "origin", ":feature")
     assert down(project, cwd=fresh_clone(project)).codes == set()
     assert resources(project) == preview_refs(project) == []
@@ -53,9 +53,18 @@ def test_a_unit_that_leaves_after_a_failed_push_runs_both_versions_of_its_teardo
 
 def test_a_removal_warns_and_names_the_commit_if_a_failed_push_cannot_be_torn_down(project):
     push(project, f"touch {WEB}", f"rm -f {WEB}")
-    commit = push(project, f"touch {QUEUE}; false", f"false {QUEUE}", exits=3).json["preview"]["commit"]
+    commit = push(project, f"touch {QUEUE}; false", f"false {QUEUE}", claims=[QUEUE], exits=3).json["preview"]["commit"]
     (warning,) = down(project).diagnostics
     assert f"the teardown of commit {commit[:12]} failed" in warning["message"]
+    assert (resources(project), preview_refs(project)) == (["pr-7.queue"], [])
+
+
+@pytest.mark.long
+def test_a_removal_warns_that_it_skips_a_changed_teardown_without_claims(project):
+    push(project, f"touch {WEB}", f"rm -f {WEB}")
+    push(project, f"touch {QUEUE}; false", f"rm -f {QUEUE}", exits=3)
+    (warning,) = down(project).diagnostics
+    assert "resources may remain" in warning["message"]
     assert (resources(project), preview_refs(project)) == (["pr-7.queue"], [])
 
 
@@ -109,7 +118,8 @@ def test_a_preview_releases_a_command_that_dev_has_recorded_too(project):
     assert "NYL-PREVIEW-INVALID" in selected.codes
     up_unchecked(project)
     up_unchecked(project, "pr-8")
-    assert down(project, "pr-8", cwd=fresh_clone(project)).verdicts("pr-8") == {"web": "removed", "zone": "released"}
+    removal = down(project, "pr-8", "--allow-incomplete", cwd=fresh_clone(project))
+    assert removal.verdicts("pr-8") == {"web": "removed", "zone": "released"}
     project.remove("units").remove("environments").commit(branch="feature")
     assert up(project).verdicts("pr-7") == {"web": "removed", "zone": "released"}
     assert resources(project) == ["zone"]
@@ -119,13 +129,14 @@ def test_a_preview_releases_a_command_that_dev_has_recorded_too(project):
 def test_a_preview_without_outputs_does_not_run_the_teardown_of_dev(project, create, exits):
     unit(project, create, "rmdir db", name="db", labels={"dev": "true"} | PREVIEWED).initialise().reconcile()
     up_unchecked(project, exits=exits)
-    assert down(project).verdicts("pr-7") == {"db": "released"}
+    down(project, exits=2)
+    assert down(project, "pr-7", "--allow-incomplete").verdicts("pr-7") == {"db": "released"}
     assert resources(project) == ["db"]
 
 
-def test_scripts_that_read_the_environment_are_torn_down_although_dev_has_the_same_ones(project):
+def test_scripts_with_claims_are_torn_down_although_dev_has_the_same_ones(project):
     project.write("up.sh", "touch $NYL_ENVIRONMENT").write("down.sh", "rm $NYL_ENVIRONMENT")
-    unit(project, "sh $OLDPWD/up.sh", "sh $OLDPWD/down.sh", labels={"dev": "true"} | PREVIEWED)
+    unit(project, "sh $OLDPWD/up.sh", "sh $OLDPWD/down.sh", labels={"dev": "true"} | PREVIEWED, claims=[NAME])
     project.initialise().reconcile()
     up(project)
     down(project)
@@ -195,4 +206,4 @@ def test_validation_warns_about_the_teardowns_that_may_be_shared(project):
     unit(project, f"touch {NAME}", "rm $NYL_ENVIRONMENT", name="mixed")
     unit(project, "./create", "./delete", name="claiming", claims=[QUEUE])
     warned = {each["unit"] for each in project.report("validate").diagnostics if each["code"] == "NYL-PREVIEW-SHARED"}
-    assert warned == {"referring", "teardown-only"}
+    assert warned == {"referring", "teardown-only", "variable", "mixed"}

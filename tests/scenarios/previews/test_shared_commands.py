@@ -8,13 +8,25 @@ import yaml
 
 from tests.support.tools import tool
 from tests.support.worlds.declarations import resource
-from tests.support.worlds.previews import NAME, PREVIEWED, down, preview_refs, prune, template, up, up_unchecked
+from tests.support.worlds.previews import (
+    NAME,
+    PREVIEWED,
+    down,
+    fresh_clone,
+    preview_refs,
+    prune,
+    template,
+    up,
+    up_unchecked,
+)
 
 pytestmark = pytest.mark.long
 
 CLAIMS = [f"db/{NAME}"]
 BUCKET = {"command": "touch ~/cloud/bucket", "teardown": "rm ~/cloud/bucket"}
 TAGGED = BUCKET | {"command": "echo $NYL_ENVIRONMENT > ~/cloud/bucket"}
+BY_NAME = {"command": "touch ~/cloud/$NYL_ENVIRONMENT", "teardown": "rm ~/cloud/$NYL_ENVIRONMENT"}
+ONLY_DEV = {"matchLabels": {"dev": "true"}}
 HIDDEN = {"command": "touch ~/cloud/$NYL_ENVIRONMENT", "teardown": "sh ~/cdk rm"}
 NODE = {"command": ["node", "up.js"], "teardown": ["node", "down.js"], "files": ["up.js"]}
 FILES = {
@@ -29,6 +41,7 @@ FILES = {
     "down.sh": "rm ~/cloud/$NYL_ENVIRONMENT",
 }
 OWN = {
+    "the name in both steps": BY_NAME,
     "a tool loads the file": {"command": "sh ~/cdk touch", "teardown": "sh ~/cdk rm", "files": ["app.py"]},
     "only a tool deletes by the name": HIDDEN,
     "a CI variable": {"command": "touch ~/cloud/$DB", "teardown": "rm ~/cloud/$DB", "env": {"passthrough": ["DB"]}},
@@ -80,6 +93,8 @@ SIZED = {"env": {"values": {"SIZE": "{{ values.size }}"}}}
         SIZED,
         {"env": {"values": {"STAGE": NAME}}},
         {"values": {"version": 2}},
+        {step: f"env AWS_PROFILE=$NYL_ENVIRONMENT {script}" for step, script in BUCKET.items()},
+        TAGGED | {"teardown": "cp ~/cloud/bucket ~/backup-$NYL_ENVIRONMENT.sql; rm ~/cloud/bucket"},
         {"teardown": f"echo removing {NAME}; rm ~/cloud/bucket"},
     ],
 )
@@ -97,19 +112,51 @@ def test_a_preview_that_is_named_like_the_bucket_does_not_start(project):
 
 def test_a_branch_cannot_hide_the_environment_that_has_the_bucket(project):
     declare(project, BUCKET).commit()
-    project.environment(unitSelector={"matchLabels": {"dev": "true"}}).commit(branch="feature")
+    project.environment(unitSelector=ONLY_DEV).commit(branch="feature")
     assert "also runs in dev" in up(project, exits=1).diagnostics[0]["message"]
+
+
+@pytest.mark.parametrize("name", ["db", "copy"])
+def test_up_refuses_a_command_that_only_the_state_of_dev_still_has(project, name):
+    declare(project, BUCKET).initialise().reconcile()
+    declare(project.remove("units").environment(unitSelector=ONLY_DEV), BUCKET, name).commit()
+    assert "is also deployed as dev/db" in up(project, exits=1).diagnostics[0]["message"]
+    assert preview_refs(project) == []
+
+
+def with_unreadable_state(world, **spec):
+    return world.environment("prod", state={"repository": {"repoURL": f"file://{world.tmp}/private.git"}}, **spec)
+
+
+def test_a_command_that_only_previews_run_is_removed_without_the_state_of_prod(project):
+    with_unreadable_state(project.environment(unitSelector=ONLY_DEV), unitSelector=ONLY_DEV)
+    declare(project, BY_NAME).commit()
+    project.write("README", "").commit(branch="feature")
+    up(project)
+    assert resources(project) == ["pr-7"]
+    project.git("push", "-q", "origin", ":feature")
+    down(project, cwd=fresh_clone(project))
+    assert resources(project) == preview_refs(project) == []
+
+
+def test_an_earlier_preview_keeps_a_command_of_prod_whose_state_is_unreadable(project):
+    declare(with_unreadable_state(project), BY_NAME).commit()
+    up_unchecked(project)
+    _, if_shared = fixes(down(project, exits=2))
+    project.nyl(*if_shared)
+    assert (resources(project), preview_refs(project)) == (["pr-7"], [])
 
 
 def test_removing_an_earlier_preview_leaves_a_bucket_that_had_another_size(project):
     deploy(declare(project, BUCKET | SIZED))
-    assert down(project).verdicts("pr-7") == {"db": "released"}
+    _, if_shared = fixes(down(project, exits=2))
+    assert project.report(*if_shared).verdicts("pr-7") == {"db": "released"}
     assert (resources(project), preview_refs(project)) == (["bucket"], [])
 
 
 @pytest.mark.parametrize(
     "edit",
-    [{"labels": {}}, {"command": "touch ~/cloud/$NYL_ENVIRONMENT", "teardown": "rm ~/cloud/$NYL_ENVIRONMENT"}],
+    [{"labels": {}}, BY_NAME | {"claims": CLAIMS}],
     ids=["left out", "renamed"],
 )
 def test_a_preview_starts_once_the_bucket_is_left_out_or_renamed(project, edit):
@@ -146,10 +193,10 @@ SEPARATE = {
 
 
 @pytest.mark.parametrize("form", SEPARATE)
-def test_a_command_with_separate_resources_needs_no_claims(project, form):
+def test_a_command_with_claims_has_separate_resources(project, form):
     script = "import os, sys\nfile = os.path.expanduser('~/cloud/' + os.environ['NYL_ENVIRONMENT'])\n"
     project.write("file.py", script + "open(file, 'w') if sys.argv[1] == 'up' else os.remove(file)")
-    deploy(declare(project, SEPARATE[form], env=SIZED["env"] | {"passthrough": ["DB"]}), up)
+    deploy(declare(project, SEPARATE[form], claims=CLAIMS, env=SIZED["env"] | {"passthrough": ["DB"]}), up)
     assert resources(project) == ["dev", "pr-7"]
     down(project)
     assert resources(project) == ["dev"]
@@ -220,12 +267,12 @@ def test_an_added_claim_that_dev_declares_too_deletes_nothing(project, spec, cla
     assert (resources(project), bool(preview_refs(project))) == (before, exits != 0)
 
 
-@pytest.mark.parametrize(("broken", "claims"), [("syntax error", {}), ("\tfalse", {"claims": CLAIMS})])
-def test_a_push_that_breaks_the_makefile_does_not_block_the_removal(project, broken, claims):
+@pytest.mark.parametrize("broken", ["syntax error", "\tfalse"])
+def test_a_push_that_breaks_the_makefile_does_not_block_the_removal(project, broken):
     tool("make", "install make")
     makefile = "down:\n\trm ~/cloud/$(NYL_ENVIRONMENT)\nup:\n\ttouch ~/cloud/$(NYL_ENVIRONMENT)\n"
     spec = {"command": "make up", "teardown": "make down", "files": ["Makefile"]}
-    deploy(declare(project.write("Makefile", makefile), spec, **claims), up)
+    deploy(declare(project.write("Makefile", makefile), spec, claims=CLAIMS), up)
     project.write("Makefile", f"{makefile}{broken}\n").commit(branch="feature")
     up(project, exits=3)
     assert down(project).codes == {"NYL-TEARDOWN-INCOMPLETE"}

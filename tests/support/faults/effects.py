@@ -87,6 +87,7 @@ class UnitPlan:
     reads: str | None = None
     shape: str = "one"
     retain: bool = False
+    has_claims: bool = False
 
     @property
     def text(self) -> str:
@@ -103,6 +104,8 @@ class UnitPlan:
             spec["inspect"] = step("inspection", self.shape)
         if self.teardown:
             spec["teardown"] = {"command": step("teardown"), "idempotent": self.teardown == "converge"}
+        if self.has_claims:
+            spec["claims"] = [f"{self.name}/{{{{ environment.metadata.name }}}}"]
         if self.retain:
             spec["deletionPolicy"] = "Retain"
         return declarations.command(self.name, step("execution", self.shape), **spec)

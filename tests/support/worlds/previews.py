@@ -21,10 +21,15 @@ def template(world: World, name: str = "review", ttl: str = "3d", **spec: Any) -
 
 
 def service(world: World, name: str = "web", script: str = "", teardown: str = "", **spec: Any) -> World:
-    """Declare a Command that creates the file `<environment>.<name>`, and whose teardown deletes it."""
+    """Declare a Command that creates and claims the file `<environment>.<name>`, and whose teardown deletes it.
+
+    `claims=None` omits the field.
+    """
     file = f'"${{HOME%/*}}/$1.{name}"'
     remove = ["sh", "-ec", f"{teardown}\nrm -f {file}", "sh", NAME]
     spec = {"writes": {"url": f"https://$1.example.com/{name}"}, "teardown": {"command": remove}} | spec
+    if spec.setdefault("claims", [f"{name}/{NAME}"]) is None:
+        del spec["claims"]
     return world.unit(name, script=f"touch {file}\n{script}", arguments=[NAME], labels=PREVIEWED, **spec)
 
 

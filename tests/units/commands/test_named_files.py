@@ -176,11 +176,12 @@ def test_the_words_of_an_application_are_not_looked_up_as_paths():
 
 
 def test_environments_share_the_search_of_a_script():
-    files = tree(FILES | {"down.sh": "drop $NYL_ENVIRONMENT"})
-    lines = NamedFiles(SPEC | {"values": "dev"}, files, "").variable_lines_of_verify_or_teardown()
+    files = tree(FILES)
+    edited = frozenset({"down.sh"})
+    assert NamedFiles(SPEC | {"values": "dev"}, files, "").steps_name_any(edited)
     with patch.object(files, "parse", wraps=files.parse) as parse:
-        assert NamedFiles(SPEC | {"values": "prod"}, files, "").variable_lines_of_verify_or_teardown() == lines
-    assert [call.args[0] for call in parse.call_args_list] == ["variable-lines/3"]
+        assert NamedFiles(SPEC | {"values": "prod"}, files, "").steps_name_any(edited)
+    assert parse.call_count == 0
 
 
 @pytest.mark.parametrize("word", ["gone/ids.txt", "build/../gone/ids.txt"])

@@ -3,8 +3,7 @@
 If a unit's backend key is `db.tfstate` in every preview, removing `pr-7` would destroy the database of `pr-8`.
 `template_problems` finds that by rendering two *samples* and comparing their claims. A sample is a preview that this
 module only renders. If a Command has a teardown but no claims, the teardowns of the two samples are compared instead.
-If a declared environment runs that Command too, `rules/resources/preview_separation.py` must find its resources
-separate.
+If a declared environment runs that Command too, it needs claims.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -14,18 +13,21 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
 from nyl.core.text import suggest
 from nyl.engine.prepare.environments.validation import ProjectCheck
-from nyl.engine.prepare.repository.content import CommitContent
 from nyl.engine.prepare.repository.workspace import Workspace
-from nyl.engine.prepare.states.previews import default_branch_projects
+from nyl.engine.prepare.states.previews import (
+    declared_states,
+    default_branch_projects,
+    deployed_commands,
+    selecting_environment,
+)
+from nyl.engine.prepare.states.states import States
 from nyl.engine.prepare.units.declared_claims import claim_problems, declared_claimants
 from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.engine.rules.resources.attempts import teardown_inputs
-from nyl.engine.rules.resources.preview_separation import Steps, is_separate
+from nyl.engine.rules.resources.previews import declared_owner_of
 from nyl.project.loading.discovery import Project
 from nyl.project.loading.environments import build_preview
 from nyl.project.resources import Environment, EnvironmentTemplate
-from nyl.state.model.documents import Data
-lazy from nyl.units.commands.named_files import NamedFiles, without_verify
 lazy from nyl.units.source_tree import SourceTree
 
 _SAMPLE_SUFFIXES = ("sample-1", "sample-2")
@@ -41,12 +43,14 @@ def template_problems(
     template: EnvironmentTemplate,
     tree: Callable[[], SourceTree],
     name: str | None = None,
+    states: States | None = None,
     check_inputs: Callable[[Environment, Iterable[CheckedUnit]], Iterable[Diagnostic]] = lambda *_: (),
 ) -> tuple[Diagnostic, ...]:
     """Render two sample previews of a template, and check that they are valid and share no resources.
 
     For the template `web`, `nyl validate` renders `web-sample-1` and `web-sample-2`. `nyl preview up` passes the `name`
-    of the real preview, such as `pr-7`, and the samples are then `pr-7` and `web-sample-1`.
+    of the real preview, such as `pr-7`, and the samples are then `pr-7` and `web-sample-1`. It also passes `states`, to
+    check the Commands that the declared environments have deployed.
     `tree` returns the files of `project`, and `check_inputs` checks the input files of the first sample.
     """
     first_name, second_name = _names_to_render(template, name)
@@ -66,9 +70,7 @@ def template_problems(
     if template.requires_claims:
         teardown_problems = [_missing_claims_error(unit) for unit in unclaimed]
     else:
-        samples = {first_name: check.units[first_name], second_name: check.units[second_name]}
-        doubtful = [unit for unit in unclaimed if not _is_separate(workspace, project, tree(), samples, unit.name)]
-        teardown_problems = list(_sharing_problems(workspace, project, doubtful, samples[second_name], name))
+        teardown_problems = list(_sharing_problems(project, unclaimed, check.units[second_name], states))
     input_problems = check_inputs(first, units)
     return _with_template_name(template, [*input_problems, *claim_conflicts, *teardown_problems])
 
@@ -88,16 +90,6 @@ def _names_to_render(template: EnvironmentTemplate, real_name: str | None) -> tu
     if real_name and real_name != first:
         return real_name, first
     return first, second
-
-
-def _declared_environment_of(unit: CheckedUnit, projects: Iterable[Project]) -> str | None:
-    """Return a declared environment that runs a unit, under its present name or a former one."""
-    names = {unit.name, *unit.rendered.former_names}
-    for project in projects:
-        for environment in project.declared.values():
-            if any(each.name in names for each in project.selected(environment)):
-                return environment.name
-    return None
 
 
 def _claim_conflicts(
@@ -154,61 +146,46 @@ def _missing_claims_error(unit: CheckedUnit) -> Diagnostic:
     )
 
 
-def _is_separate(
-    workspace: Workspace,
-    project: Project,
-    tree: SourceTree,
-    samples: Mapping[str, Mapping[str, CheckedUnit]],
-    name: str,
-) -> bool:
-    """Return whether a Command is separate in both samples. `dropdb shop` has the name of a preview called `shop`."""
-    content = CommitContent(workspace.repository, "", project.folder, tree.entries)
-    specs = {preview: units[name].rendered.spec for preview, units in samples.items() if name in units}
-    return all(is_separate(_read_steps(spec, content, tree), preview) for preview, spec in specs.items())
-
-
-def _read_steps(spec: Data, content: CommitContent, tree: SourceTree) -> Steps:
-    declared = sorted(content.selected_paths(spec.get("files", ())))
-    # A variable in an imported file may merely tag a shared resource.
-    files = NamedFiles(without_verify(spec), tree, content.folder, declared, follows_imports=False)
-    return Steps(spec, files.variable_lines_of_command(), files.variable_lines_of_verify_or_teardown())
-
-
 def _sharing_problems(
-    workspace: Workspace,
-    project: Project,
-    doubtful: Sequence[CheckedUnit],
-    second_sample: Mapping[str, CheckedUnit],
-    real_name: str | None,
+    project: Project, unclaimed: Sequence[CheckedUnit], second_sample: Mapping[str, CheckedUnit], states: States | None
 ) -> Iterator[Diagnostic]:
-    """Report each `doubtful` Command whose teardown may destroy the resources of `dev` or of another preview."""
+    """Report each `unclaimed` Command whose teardown may destroy the resources of `dev` or of another preview."""
     projects = [project]
-    if doubtful and real_name:
+    deployed = []
+    if unclaimed and states:
         # The preview's branch may predate an Environment, or have removed the unit from it.
-        projects += default_branch_projects(workspace)
-    for unit in doubtful:
-        if environment := _declared_environment_of(unit, projects):
-            warning = _shared_with_environment_warning(unit, environment)
+        projects += default_branch_projects(states.workspace)
+        # `prod` may still run an older commit. A removal checks these Commands, so the deployment must too.
+        deployed = list(deployed_commands(declared_states(states)))
+    for unit in unclaimed:
+        names = {unit.name, *unit.rendered.former_names}
+        if environment := selecting_environment(names, projects):
+            warning = _shared_with_environment_warning(unit, f"also runs in {environment}")
             # `nyl validate` deploys nothing, and must not stop the releases of the declared environments.
-            yield replace(warning, code=Code.PREVIEW_INVALID, severity=Severity.ERROR) if real_name else warning
+            yield _as_error(warning) if states else warning
+        elif owner := declared_owner_of(names, unit.rendered.spec, deployed):
+            yield _as_error(_shared_with_environment_warning(unit, f"is also deployed as {owner}"))
         elif unit.name in second_sample and _has_same_teardown(unit, second_sample[unit.name]):
             yield _shared_by_previews_warning(unit)
+
+
+def _as_error(warning: Diagnostic) -> Diagnostic:
+    return replace(warning, code=Code.PREVIEW_INVALID, severity=Severity.ERROR)
 
 
 def _has_same_teardown(one: CheckedUnit, other: CheckedUnit) -> bool:
     return teardown_inputs(one.rendered.spec) == teardown_inputs(other.rendered.spec)
 
 
-def _shared_with_environment_warning(unit: CheckedUnit, environment: str) -> Diagnostic:
+def _shared_with_environment_warning(unit: CheckedUnit, other_use: str) -> Diagnostic:
     message = (
-        f"Command {unit.name} also runs in {environment} and has no `claims`. nyl cannot tell whether a preview would "
-        f"overwrite and delete the resources of {environment}, so it deploys no preview from this template."
+        f"Command {unit.name} {other_use} and has no `claims`. nyl cannot tell whether a preview would overwrite and "
+        "delete that environment's resources, so it deploys no preview from this template."
     )
     claim = f"{unit.name}/{{{{ environment.metadata.name }}}}"
     fix = (
-        f"if each preview already has its own resources, add `claims: ['{claim}']` to the unit's spec; otherwise, use "
-        "`$NYL_ENVIRONMENT` in their names, in both `command` and `teardown`, or leave the unit out of the template's "
-        "`unitSelector`"
+        f"if each preview already has its own resources, add `claims: ['{claim}']` to the unit's spec; otherwise, "
+        "put `$NYL_ENVIRONMENT` in their names first, or leave the unit out of the template's `unitSelector`"
     )
     return Diagnostic(Code.PREVIEW_SHARED, message, fix, Severity.WARNING, None, unit.name, unit.rendered.location)
 

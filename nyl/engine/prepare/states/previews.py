@@ -5,15 +5,20 @@ A preview runs from an unreviewed branch. Suppose that this branch deletes the E
 therefore also read the default branch's Environments and the states on the remote.
 """
 
+from collections.abc import Iterable, Iterator, Set
+
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.text import is_name
 from nyl.engine.model.activity import PreviewReport
+from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.prepare.states.states import ReadState, States
+from nyl.engine.rules.resources.attempts import for_teardown, may_exist
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment
+from nyl.state.model.documents import DesiredUnit
 from nyl.state.model.snapshot import StateSnapshot
 
 
@@ -102,6 +107,33 @@ def hidden_states(states: States) -> dict[str, ReadState | NylError]:
             if (name, location) in on_default_branch and error.diagnostic.code is not Code.STATE_MISSING:
                 found[label] = error
     return found
+
+
+def declared_states(states: States) -> list[ReadState | NylError]:
+    """Read the states of all declared environments, including those that the checkout hides."""
+    in_checkout = states.workspace.worktree.declared.values()
+    return [*hidden_states(states).values(), *states.read_all(in_checkout).values()]
+
+
+def deployed_commands(states: Iterable[ReadState | NylError]) -> Iterator[DesiredUnit]:
+    """Yield the Commands that may have resources in the readable states, with the specs that would tear them down."""
+    for state in states:
+        if isinstance(state, NylError):
+            continue
+        _store, snapshot = state
+        for name, document in snapshot.desired.items():
+            observed = snapshot.observed.get(name)
+            if traits_of(document.unit).tears_down_last_success and may_exist(document, observed):
+                yield for_teardown(document, observed)
+
+
+def selecting_environment(names: Set[str], projects: Iterable[Project]) -> str | None:
+    """Return a declared environment that selects a unit with one of these names."""
+    for project in projects:
+        for environment in project.declared.values():
+            if any(unit.name in names for unit in project.selected(environment)):
+                return environment.name
+    return None
 
 
 def _default_branch_environments(workspace: Workspace) -> tuple[Environment, ...]:

@@ -4,17 +4,15 @@ Suppose that `db` is a Command in the preview `pr-7`. It succeeded at commit A, 
 at commit B, which changed its `teardown`. Both may have created resources, and no operator cleans up after a preview.
 `db` therefore has two *candidates* for a teardown: its *recorded* document, from A, and the *failed attempt* B.
 
-The branch is unreviewed, so a candidate may name another environment's resources. Unless it has claims, nyl guesses
-from the text of its steps, with `rules.previews`. It runs `dropdb pr-7`, but skips `dropdb shop` if `dev` runs that
-too. If it skips every candidate, the unit is *shared*, and is released instead.
+A candidate without claims is skipped if `dev` runs that Command too, because nyl cannot know what a script deletes.
+`nyl preview up` refuses such a Command, but `dev` may have started to run it since, and older releases allowed it. If
+the removal must leave nothing behind, the unit is *doubtful*: nyl keeps it, and reports an error. Otherwise the unit is
+*shared*, and is released.
 
-A script that looks shared may still choose its database with a variable, such as NYL_ENVIRONMENT. If the removal must
-leave nothing behind, such a unit is *doubtful*: nyl neither tears it down nor releases it, and reports an error.
-
-A unit of any other kind has a single teardown, and needs no guess.
+A unit of any other kind has a single teardown.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 from functools import cached_property, partial
 
 from msgspec import Struct
@@ -27,15 +25,18 @@ from nyl.engine.execution.drivers.executor import UnitExecutor
 from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.history.recorded_units import RecordedUnit
 from nyl.engine.prepare.repository.content import rooted
-from nyl.engine.prepare.states.previews import hidden_states
+from nyl.engine.prepare.states.previews import (
+    declared_states,
+    default_branch_projects,
+    deployed_commands,
+    selecting_environment,
+)
 from nyl.engine.prepare.states.states import ReadState
 from nyl.engine.rules.plans.permissions import Permission
 from nyl.engine.rules.resources import previews
-from nyl.engine.rules.resources.attempts import attempts_of, for_teardown, may_exist, teardown_inputs
-from nyl.engine.rules.resources.claim_conflicts import unreadable_error
-from nyl.engine.rules.resources.claims import Claimant
-from nyl.engine.rules.resources.previews import DeployedScript, Teardown, TeardownCandidate
-from nyl.state.model.documents import DesiredUnit, ObservedUnit, UnitIdentity
+from nyl.engine.rules.resources.attempts import attempts_of, teardown_inputs
+from nyl.engine.rules.resources.previews import DeployedScript, TeardownCandidate
+from nyl.state.model.documents import DesiredUnit, ObservedUnit
 from nyl.units.commands.named_files import NamedFiles, without_verify
 from nyl.units.driver import ReceiptFacts, TeardownOrder
 from nyl.units.outcomes import Failed, Removed, TeardownOutcome
@@ -58,7 +59,7 @@ class Sharing(Struct, frozen=True):
     release_warning: Diagnostic | None = None
     """Set if the unit is shared, and must therefore be released."""
     doubt: NylError | None = None
-    """Set if the unit is doubtful."""
+    """Set if the unit is doubtful, or cannot be checked."""
 
 
 class PreviewTeardowns(Struct, frozen=True, dict=True):
@@ -86,27 +87,23 @@ class PreviewTeardowns(Struct, frozen=True, dict=True):
     """Unit -> why resources may remain after its teardowns."""
 
     def check_sharing(self, document: DesiredUnit) -> Sharing:
-        """Find out whether all candidates of a Command may delete others' resources. `document` is its recorded one."""
+        """Find out whether a Command's teardown may delete others' resources. `document` is its recorded one."""
         name = document.unit.name
         if not traits_of(document.unit).tears_down_last_success:
             return Sharing()
-        if "claims" in self.corrected.get(name, document).spec:
-            return Sharing()  # claims say who owns the resources, so no guess is needed
-        failed_attempts = attempts_of(document, self.observed_of(name)).versions
         try:
-            recorded_reason = self._reason_to_skip(document, recorded=document)
-            attempt_reasons = [self._reason_to_skip(attempt, recorded=document) for attempt in failed_attempts]
-        except NylError:
-            return Sharing()  # `read` reports the missing commit
-        if not recorded_reason:
-            return Sharing()  # the recorded teardown can run
-        if error := self._doubt_error(document, recorded_reason):
+            reason = self._shared_reason(self.corrected.get(name, document), recorded=document)
+        except NylError as error:
             return Sharing(doubt=error)
-        # A failed attempt without a reason to skip it has the preview's own resources, so its teardown must run.
-        must_tear_down_attempt = not all(attempt_reasons)
-        if must_tear_down_attempt:
+        if reason is None:
             return Sharing()
-        return Sharing(_shared_warning(document, f"was removed without a teardown, because {recorded_reason}"))
+        if doubt := self._doubt_error(document, reason):
+            return Sharing(doubt=doubt)
+        failed_attempts = () if name in self.corrected else attempts_of(document, self.observed_of(name)).versions
+        # A failed attempt with claims has the preview's own resources, so its teardown must run.
+        if any("claims" in attempt.spec for attempt in failed_attempts):
+            return Sharing()
+        return Sharing(_shared_warning(document, f"was removed without a teardown, because {reason}"))
 
     def warn(self, warning: Diagnostic) -> None:
         """Add a warning to the run's report, unless it is there already."""
@@ -180,12 +177,12 @@ class PreviewTeardowns(Struct, frozen=True, dict=True):
         if name in self.corrected:
             self._note_replaced_attempts(script, self.corrected[name])
             return [TeardownCandidate(self.corrected[name])]
-        self._require_declared_states(recorded)
         selected = []
         for candidate in previews.teardown_candidates(script, partial(self._has_other_files, recorded)):
             commit = candidate.document.source_commit[:12]
             if reason := self._reason_to_skip(candidate.document, recorded):
-                self.warn(_shared_warning(recorded, f"skips the teardown of commit {commit}, because {reason}"))
+                problem = f"skips the teardown of commit {commit}, because {reason}. That commit's resources may remain"
+                self.warn(_shared_warning(recorded, problem))
             else:
                 selected.append(candidate)
         return selected
@@ -194,16 +191,8 @@ class PreviewTeardowns(Struct, frozen=True, dict=True):
         """Return the error that prevents the removal, if skipping a teardown may leave the preview's resources."""
         if self.rerun_if_incomplete is None:
             return None
-        # Scripts that look shared may still select the preview's resources with a variable, such as NYL_ENVIRONMENT.
-        owner = self._declared_owner(self._teardown_with_files(recorded, recorded.unit))
-        with_imports = self._teardown_with_files(recorded, recorded.unit, follows_imports=True)
-        if owner is None or not previews.may_be_own(with_imports, owner):
-            return None
         unit = recorded.unit
-        message = (
-            f"Unit {unit.name} of {unit.environment} was not torn down, because {reason}. It has no `claims`, and a "
-            "variable or an argument of its scripts may give the preview its own resources."
-        )
+        message = f"Unit {unit.name} of {unit.environment} was not torn down, because {reason}."
         fix = Sentence(
             "if the preview has its own resources, list them in `spec.claims` using `{{ environment.metadata.name }}`, "
             "commit, and run ",
@@ -225,51 +214,44 @@ class PreviewTeardowns(Struct, frozen=True, dict=True):
 
     def _reason_to_skip(self, candidate: DesiredUnit, recorded: DesiredUnit) -> str | None:
         """Return why a candidate may delete another environment's resources. `recorded` is the unit's document."""
-        # With claims, no guess is needed. `ClaimGuard` refuses the teardown if a declared environment claims the same
-        # resource, even if that environment has not recorded its claim yet.
-        if "claims" in candidate.spec:
-            return None
-        teardown = self._teardown_with_files(candidate, recorded.unit)
-        # Closing a pull request must not delete a resource of a declared environment.
-        if owner := self._declared_owner(teardown):
-            return f"it could delete the resources of {owner.address}"
-        # An attempt often fails because it names a resource that already exists. If it has changed the teardown, the
-        # new teardown therefore runs only if it contains or reads the preview's name.
-        if previews.may_be_foreign(teardown, recorded):
-            return "it does not mention the preview's name"
+        if reason := self._shared_reason(candidate, recorded):
+            return reason
+        # An attempt often fails because it names a resource that already exists.
+        is_changed = teardown_inputs(candidate.resolved_spec) != teardown_inputs(recorded.resolved_spec)
+        if is_changed and "claims" not in candidate.spec:
+            return "that commit failed, changed the teardown and has no `claims`"
         return None
 
-    def _declared_owner(self, teardown: Teardown) -> DeployedScript | None:
-        # `_declared_commands` fetches the states of the declared environments, so first check that this is necessary.
-        if not previews.may_have_declared_owner(teardown):
+    def _shared_reason(self, candidate: DesiredUnit, recorded: DesiredUnit) -> str | None:
+        """Return a reason if a candidate has no claims, and a declared environment runs it too. Raises NylError."""
+        # With claims, `ClaimGuard` refuses the teardown if a declared environment claims the same resource, even if
+        # that environment has not recorded its claim yet.
+        if "claims" in candidate.spec or "teardown" not in candidate.spec:
             return None
-        return previews.declared_owner_of(teardown, self._declared_commands)
+        names = previews.names_of(recorded)
+        if owner := previews.declared_owner_of(names, candidate.resolved_spec, self._deployed_commands):
+            return f"it has no `claims`, and could delete the resources of {owner}"
+        is_any_unreadable = any(isinstance(state, NylError) for state in self._declared_states)
+        if is_any_unreadable and (environment := self._selecting_environment(candidate, names)):
+            return f"it has no `claims`, and could delete the resources of {environment}"
+        return None
 
-    def _teardown_with_files(
-        self, candidate: DesiredUnit, unit: UnitIdentity, *, follows_imports: bool = False
-    ) -> Teardown:
-        """Return the text that nyl guesses from: a candidate's spec, and its files' lines that may read a variable."""
-        script = DeployedScript(replace(candidate, unit=unit), self.observed_of(unit.name))
-        files = self._named_files(candidate, follows_imports=follows_imports)
-        return Teardown(script, files.variable_lines_of_command(), files.variable_lines_of_verify_or_teardown())
+    def _selecting_environment(self, candidate: DesiredUnit, names: Set[str]) -> str | None:
+        """Return a declared environment that selects a unit in the candidate's commit or on the default branch."""
+        workspace = self.executor.invocation.states.workspace
+        self.executor.recorded.project_directory(candidate)  # fetches the commit
+        in_commit = workspace.partial_project_at(candidate.source_commit)
+        return selecting_environment(names, [in_commit, *default_branch_projects(workspace)])
 
     def _has_other_files(self, recorded: DesiredUnit, attempt: DesiredUnit) -> bool:
         """Return whether the files of an attempt's teardown differ from those in the recorded commit."""
         if attempt.source_commit == recorded.source_commit:
             return False
-        files = self._named_files(attempt)
+        tree, project = self.executor.recorded.project_directory(attempt)
+        input_files = [rooted(project, file.path) for file in attempt.inputs.files if not file.unused]
+        files = NamedFiles(without_verify(attempt.resolved_spec), tree, project, input_files)
         recorded_tree, _ = self.executor.recorded.project_directory(recorded)
         return files.has_step_files and bool(files.changes_since(recorded_tree).changed)
-
-    def _named_files(self, candidate: DesiredUnit, *, follows_imports: bool = False) -> NamedFiles:
-        """Return the files that a candidate's `command` and `teardown` name.
-
-        `follows_imports` adds the files that those import. It is off when deciding to run a teardown, because a
-        variable in an imported file may merely tag a shared resource.
-        """
-        tree, project = self.executor.recorded.project_directory(candidate)
-        input_files = [rooted(project, file.path) for file in candidate.inputs.files if not file.unused]
-        return NamedFiles(without_verify(candidate.resolved_spec), tree, project, input_files, follows_imports)
 
     def _load(self, candidate: DesiredUnit, recorded: DesiredUnit) -> RecordedUnit:
         """Load a candidate's driver and files, with the unit's current identity and deletion. Raises NylError."""
@@ -279,36 +261,13 @@ class PreviewTeardowns(Struct, frozen=True, dict=True):
             raise found
         return found
 
-    def _require_declared_states(self, recorded: DesiredUnit) -> None:
-        """Raise if a declared environment's state is unreadable, and the unit's resources may belong to it."""
-        if "claims" in recorded.spec:
-            return
-        mentions_preview = not previews.lacks_own_name(self._teardown_with_files(recorded, recorded.unit))
-        if mentions_preview:
-            return
-        for name, state in self._declared_states.items():
-            if isinstance(state, NylError):
-                unit = recorded.unit
-                claimant = Claimant(unit.environment, unit.name, unit.api_version, unit.kind, claims={})
-                raise unreadable_error(claimant, name, state)
+    @cached_property
+    def _declared_states(self) -> list[ReadState | NylError]:
+        return declared_states(self.executor.invocation.states)
 
     @cached_property
-    def _declared_states(self) -> Mapping[str, ReadState | NylError]:
-        states = self.executor.invocation.states
-        declared = states.workspace.worktree.declared.values()
-        # The preview's branch may have edited or deleted an Environment. `hidden_states` still finds its state.
-        return hidden_states(states) | states.read_all(declared)
-
-    @cached_property
-    def _declared_commands(self) -> list[DeployedScript]:
-        readable = (state for state in self._declared_states.values() if not isinstance(state, NylError))
-        commands = []
-        for _store, snapshot in readable:
-            for name, document in snapshot.desired.items():
-                observed = snapshot.observed.get(name)
-                if traits_of(document.unit).tears_down_last_success and may_exist(document, observed):
-                    commands.append(DeployedScript(for_teardown(document, observed), observed))
-        return commands
+    def _deployed_commands(self) -> list[DesiredUnit]:
+        return list(deployed_commands(self._declared_states))
 
 
 def _shared_warning(recorded: DesiredUnit, problem: str) -> Diagnostic:

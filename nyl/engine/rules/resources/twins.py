@@ -80,28 +80,23 @@ def reads_own_name(leaving: DesiredUnit, other: UnitAddress) -> bool:
 
 def teardown_reads(spec: Data, variable: str) -> bool:
     """Return whether a script's teardown uses a variable for more than a message."""
-    return variable in teardown_text(spec)
-
-
-def teardown_text(spec: Data) -> str:
-    """Return the strings in a script's teardown inputs, without its messages."""
-    return "\n".join(_MESSAGE.sub("", text) for text in strings(teardown_inputs(spec)))
+    return any(variable in _MESSAGE.sub("", text) for text in _strings(teardown_inputs(spec)))
 
 
 def both_steps_read(spec: Data, variable: str) -> bool:
     """Return whether a variable can select the resources that a script creates and deletes."""
     # `echo` is a common way to create a resource, so only the teardown's messages are ignored.
-    command = strings([spec.get(name) for name in ("command", "values", "env")])
+    command = _strings([spec.get(name) for name in ("command", "values", "env")])
     return any(variable in text for text in command) and teardown_reads(spec, variable)
 
 
-def strings(value: Any) -> Iterator[str]:
+def _strings(value: Any) -> Iterator[str]:
     """Yield the strings in a nested value."""
     if isinstance(value, str):
         yield value
     elif isinstance(value, Mapping | list | tuple):
         for item in value.values() if isinstance(value, Mapping) else value:
-            yield from strings(item)
+            yield from _strings(item)
 
 
 def _equal(old: Any, new: Any, same_reference: Callable[[Data, Data], bool]) -> bool:

@@ -9,7 +9,7 @@ from nyl.core.diagnostics import NylError
 from nyl.core.sentences import preview_command
 from nyl.core.structs import replace
 from nyl.engine.removal.teardowns.previews import PreviewTeardowns
-from nyl.state.model.documents import Attempts, InputFile, InputRecord
+from nyl.state.model.documents import Attempts
 from nyl.units.outcomes import Failed, FailureCategory, Removed
 from tests.engine.builders import VANISHES, desired, observed, receipt, snapshot
 from tests.engine.rules.tables import table, with_identity, with_spec
@@ -21,8 +21,9 @@ UNREADABLE = NylError(Code.REMOTE_UNAVAILABLE, "No access.", "")
 
 
 @pytest.fixture(autouse=True)
-def _no_hidden_states(monkeypatch):
-    monkeypatch.setattr("nyl.engine.removal.teardowns.previews.hidden_states", lambda _states: {})
+def _no_default_branch(monkeypatch):
+    monkeypatch.setattr("nyl.engine.prepare.states.previews.hidden_states", lambda _states: {})
+    monkeypatch.setattr("nyl.engine.removal.teardowns.previews.default_branch_projects", lambda _workspace: [])
 
 
 def version(commit, teardown="dropdb pr-7", *failed, **spec):
@@ -31,19 +32,21 @@ def version(commit, teardown="dropdb pr-7", *failed, **spec):
     return replace(with_identity(document, environment="pr-7"), attempts=Attempts(True, versions=failed))
 
 
-def in_dev(teardown="dropdb shop", *, exists=True, kind="Command"):
-    document = with_identity(with_spec(desired(attempts=Attempts()), teardown=teardown.split()), kind=kind)
-    return None, snapshot((document, observed("db", receipt()) if exists else None))
+def in_dev(teardown="dropdb shop", *, exists=True, kind="Command", name="db"):
+    document = with_identity(with_spec(desired(name, attempts=Attempts()), teardown=teardown.split()), kind=kind)
+    return None, snapshot((document, observed(name, receipt()) if exists else None))
 
 
 class Executor:
     """Records the commits whose teardowns run. `files` has the files of each commit, and `lost` is a missing one."""
 
-    def __init__(self, dev=None, outcomes=None, files=None):
+    def __init__(self, dev=None, outcomes=None, files=None, selected=()):
         self.ran, self.warnings, self.fetches = [], [], 0
         self._dev, self._outcomes, self._files = dev or (None, snapshot()), outcomes or {}, files or {}
         self.invocation = self.states = self.recorded = self
-        self.workspace = SimpleNamespace(worktree=SimpleNamespace(declared={}))
+        units = [SimpleNamespace(name=name) for name in selected]
+        project = SimpleNamespace(declared={"dev": SimpleNamespace(name="dev")}, selected=lambda _: units)
+        self.workspace = SimpleNamespace(worktree=project, partial_project_at=lambda _: project)
 
     def read_all(self, _environments):
         self.fetches += 1
@@ -75,48 +78,36 @@ def remove(executor, document, corrected=None, removal=DOWN):
     return teardowns.tear_down(unit, document, None, None, None)
 
 
+CLAIMS = {"claims": ["x"]}
 SHARED = version("a", "dropdb shop")
 STACK = with_identity(version("a", "dropdb shop", version("b", "dropdb pr-7-b")), kind="OpenTofu")
+NO_TEARDOWN = with_identity(desired(), environment="pr-7")
+KEPT = Code.TEARDOWN_INCOMPLETE
+
+
+def after_failure(document, failed):
+    return replace(document, attempts=Attempts(True, versions=(failed,)))
 
 
 @table(
     "document, dev, outcome, ran, warnings",
     {
-        "its own name": (version("a"), in_dev(), Removed(), "a", 0),
-        "the teardown of dev": (SHARED, in_dev(), "released", "", 1),
-        "dev has another teardown": (SHARED, in_dev("dropdb other"), Code.TEARDOWN_INCOMPLETE, "", 0),
+        "dev runs it": (SHARED, in_dev(), KEPT, "", 0),
+        "dev runs it with another teardown": (version("a"), in_dev(), KEPT, "", 0),
+        "dev runs a copy": (SHARED, in_dev(name="copy"), KEPT, "", 0),
+        "dev runs another Command": (version("a"), in_dev(name="other"), Removed(), "a", 0),
         "dev never ran it": (SHARED, in_dev(exists=False), Removed(), "a", 0),
         "dev has another kind": (SHARED, in_dev(kind="OpenTofu"), Removed(), "a", 0),
         "another kind": (STACK, in_dev(), Removed(), "a", 0),
         "another kind with the teardown of dev": (with_identity(SHARED, kind="OpenTofu"), in_dev(), Removed(), "a", 0),
-        "only a failed push has its name": (version("a", "dropdb shop", version("b")), in_dev(), Removed(), "b", 1),
-        "a failed push lacks its name": (
-            version("a", "dropdb pr-7", version("b", "rm x")),
-            in_dev(),
-            Removed(),
-            "a",
-            1,
-        ),
-        "dev is unreadable": (SHARED, UNREADABLE, Code.RESOURCE_CLAIMED, "", 0),
-        "dev is unreadable, but it has its name": (version("a"), UNREADABLE, Removed(), "a", 0),
-        "another kind while dev is unreadable": (STACK, UNREADABLE, Removed(), "a", 0),
-        "claims": (version("a", "dropdb shop", claims=["x"]), in_dev(), Removed(), "a", 0),
-        "claims need no other state": (version("a", "dropdb shop", claims=["x"]), UNREADABLE, Removed(), "a", 0),
-        "a failed push has claims": (
-            version("a", "dropdb pr-7", version("b", "rm x", claims=["x"])),
-            in_dev(),
-            Removed(),
-            "a b",
-            0,
-        ),
-        "its commit is lost": (version("lost"), in_dev(), Code.SOURCE_MISSING, "", 0),
-        "the commit of another kind is lost": (
-            replace(STACK, source_commit="lost"),
-            in_dev(),
-            Code.SOURCE_MISSING,
-            "",
-            0,
-        ),
+        "a failed push changes the teardown": (after_failure(SHARED, version("b")), None, Removed(), "a", 1),
+        "a failed push has claims": (after_failure(SHARED, version("b", **CLAIMS)), None, Removed(), "a b", 0),
+        "a failed push adds a teardown": (after_failure(NO_TEARDOWN, version("b")), in_dev(), Removed(), "", 1),
+        "it adds claims too": (after_failure(NO_TEARDOWN, version("b", **CLAIMS)), in_dev(), Removed(), "b", 0),
+        "claims": (version("a", "dropdb shop", **CLAIMS), in_dev(), Removed(), "a", 0),
+        "its commit is lost": (version("lost"), None, Code.SOURCE_MISSING, "", 0),
+        "its commit is lost, and dev is unreadable": (version("lost"), UNREADABLE, Code.SOURCE_MISSING, "", 0),
+        "the commit of another kind is lost": (replace(STACK, source_commit="lost"), None, Code.SOURCE_MISSING, "", 0),
     },
 )
 def test_only_the_teardowns_of_the_previews_own_resources_run(document, dev, outcome, ran, warnings):
@@ -124,25 +115,42 @@ def test_only_the_teardowns_of_the_previews_own_resources_run(document, dev, out
     assert (remove(executor, document), " ".join(executor.ran), len(executor.warnings)) == (outcome, ran, warnings)
 
 
-def test_a_teardown_with_the_previews_name_reads_no_other_state():
+@table(
+    "document, dev, selected, outcome",
+    {
+        "dev selects it": (SHARED, UNREADABLE, ["db"], KEPT),
+        "only previews select it": (SHARED, UNREADABLE, ["other"], Removed()),
+        "another kind": (STACK, UNREADABLE, ["db"], Removed()),
+        "a readable state lacks it": (SHARED, None, ["db"], Removed()),
+    },
+)
+def test_an_unreadable_state_keeps_only_a_command_that_an_environment_selects(document, dev, selected, outcome):
+    assert remove(Executor(dev, selected=selected), document) == outcome
+
+
+def test_a_teardown_with_claims_is_not_compared_with_other_states():
     executor = Executor()
-    remove(executor, version("a"))
+    remove(executor, version("a", **CLAIMS))
     assert executor.fetches == 0
 
 
+CLAIMED_BY_FAILURE = after_failure(SHARED, version("b", **CLAIMS))
+
+
 @table(
-    "corrected, removal, outcome, ran",
+    "document, corrected, removal, outcome, ran",
     {
-        "a removal": (None, DOWN, Code.TEARDOWN_INCOMPLETE, []),
-        "resources may remain": (None, None, "released", []),
-        "a correction without claims": (version("fix"), DOWN, Code.TEARDOWN_INCOMPLETE, []),
-        "a correction with claims": (version("fix", claims=["x"]), DOWN, Removed(), ["fix"]),
+        "resources may remain": (SHARED, None, None, "released", []),
+        "a failed push has claims": (CLAIMED_BY_FAILURE, None, None, Removed(), ["b"]),
+        "a correction replaces that push": (CLAIMED_BY_FAILURE, version("fix"), None, "released", []),
+        "a correction without claims": (SHARED, version("fix"), DOWN, KEPT, []),
+        "a correction adds a teardown": (NO_TEARDOWN, version("fix"), DOWN, KEPT, []),
+        "a correction with claims": (SHARED, version("fix", **CLAIMS), DOWN, Removed(), ["fix"]),
     },
 )
-def test_a_variable_in_an_import_keeps_the_preview_and_only_claims_permit_a_teardown(corrected, removal, outcome, ran):
-    files = {"db.js": 'require("./config")', "config.js": "process.env.NYL_ENVIRONMENT"}
-    executor = Executor(in_dev("node db.js down"), files={"a": files})
-    assert (remove(executor, version("a", "node db.js down"), corrected, removal), executor.ran) == (outcome, ran)
+def test_only_claims_permit_the_teardown_of_a_command_that_dev_runs(document, corrected, removal, outcome, ran):
+    executor = Executor(in_dev())
+    assert (remove(executor, document, corrected, removal), executor.ran) == (outcome, ran)
 
 
 def broken(message):
@@ -150,11 +158,9 @@ def broken(message):
 
 
 REMAINS = broken("the teardown of commit a failed, so its resources may remain: no")
-FIRST_TEARDOWN = replace(
-    with_identity(desired(), environment="pr-7"), attempts=Attempts(True, versions=(version("c"),))
-)
+FIRST_TEARDOWN = after_failure(NO_TEARDOWN, version("c", **CLAIMS))
 INCOMPLETE = Removed("the teardown of commit c failed: no")
-THREE = version("a", "dropdb pr-7", version("b", "dropdb pr-7-b"), version("c", "dropdb pr-7-c"))
+THREE = version("a", "dropdb pr-7", version("b", "dropdb pr-7-b", **CLAIMS), version("c", "dropdb pr-7-c", **CLAIMS))
 
 
 @table(
@@ -193,10 +199,3 @@ def test_a_failed_push_with_other_teardown_files_is_torn_down_too(before, after,
     verify = {"verify": ["./check.sh"]}
     remove(executor, version("a", "./down.sh pr-7", version("b", "./down.sh pr-7", **verify), **verify))
     assert executor.ran == ran.split()
-
-
-@pytest.mark.parametrize(("unused", "outcome"), [(False, Removed()), (True, "released")])
-def test_a_declared_file_can_tie_a_teardown_to_the_preview(unused, outcome):
-    executor = Executor(in_dev("compose down"), files={"a": {"compose.yaml": "name: $NYL_ENVIRONMENT"}})
-    inputs = InputRecord((InputFile("compose.yaml", "", unused=unused),))
-    assert remove(executor, replace(version("a", "compose down"), inputs=inputs)) == outcome

@@ -1,164 +1,55 @@
 """A preview runs only the teardowns that delete its own resources."""
 
 from nyl.core.structs import replace
-from nyl.engine.rules.resources.previews import (
-    DeployedScript,
-    Teardown,
-    adds_own_claim,
-    declared_owner_of,
-    may_be_foreign,
-    may_be_own,
-    may_have_declared_owner,
-    teardown_candidates,
-)
+from nyl.engine.rules.resources.previews import DeployedScript, adds_own_claim, declared_owner_of, teardown_candidates
 from nyl.state.model.documents import Attempts
-from tests.engine.builders import desired, observed, receipt
+from tests.engine.builders import desired
 from tests.engine.rules.tables import table, with_identity, with_spec
+from tests.support.worlds.declarations import from_unit
 
 SPEC = {"command": "createdb shop", "teardown": "dropdb shop"}
-ENVIRONMENT, UNIT = ("db-$NYL_ENVIRONMENT",), ("db-$NYL_UNIT",)
-NAMED = {"env": {"values": {"NS": "pr-7"}}, "values": {"name": "pr-7"}}
-RECEIPT = ("dropdb $(jq .id $NYL_RECEIPT)",)
-DROP_BY_NAME = {"teardown": "dropdb $NYL_ENVIRONMENT"}
-BY_NAME = DROP_BY_NAME | {"command": "createdb $NYL_ENVIRONMENT"}
-DROP_PR_7 = {"teardown": "dropdb pr-7"}
-LOGGED = {step: f'log "Changing $NYL_ENVIRONMENT"; {script}' for step, script in SPEC.items()}
-OUTPUT = {"outputs": {"id": 1}}
+BY_NAME = {"command": "createdb $NYL_ENVIRONMENT", "teardown": "dropdb $NYL_ENVIRONMENT"}
+OTHER = {"teardown": "dropdb other"}
+HOST = from_unit("cluster", "host", "dev")
 
 
-def deployed(environment, name="db", outputs=None, **spec):
-    if outputs:
-        spec["outputs"] = {name: {"type": "string"} for name in outputs}
-    document = with_identity(with_spec(desired(name), **SPEC | spec), environment=environment)
-    return DeployedScript(document, observed(name, receipt(outputs=outputs or {})))
-
-
-def teardown(command_lines=(), teardown_lines=(), **unit):
-    return Teardown(deployed("pr-7", **unit), command_lines, teardown_lines)
+def deployed(environment, **spec):
+    return with_identity(with_spec(desired("db"), **SPEC | spec), environment=environment)
 
 
 @table(
-    "own, declared, is_shared",
+    "names, own, declared, is_shared",
     {
-        "equal": (teardown(), {}, True),
-        "another teardown": (teardown(teardown="dropdb -f shop"), {}, True),
-        "another size": (teardown(env={"values": {"SIZE": "small"}}), {"env": {"values": {"SIZE": "large"}}}, True),
-        "another size and a former name": (teardown(name="store", movedFrom="db", values={"size": 1}), {}, True),
-        "the preview's name": (teardown(teardown="dropdb shop-pr-7"), {}, False),
-        "the preview's name in both": (teardown(values={"size": 1}, **DROP_PR_7), DROP_PR_7, True),
-        "the preview's name in a message": (teardown(teardown="echo pr-7; dropdb shop"), {}, True),
-        "the preview's directory": (teardown(workingDir="previews/pr-7"), {}, False),
-        "another unit with another teardown": (teardown(name="copy", teardown="dropdb other"), {}, False),
-        "another unit in another directory": (teardown(name="copy", workingDir="preview"), {}, False),
-        "both files read the environment": (teardown(ENVIRONMENT, ENVIRONMENT), {}, False),
-        "only the command reads it": (teardown(ENVIRONMENT), {}, True),
-        "only the teardown reads it": (teardown((), ENVIRONMENT), {}, True),
-        "the command has it from a template": (teardown((), ENVIRONMENT, command="createdb pr-7"), {}, False),
-        "both steps read the environment": (teardown(**BY_NAME), BY_NAME, False),
-        "both steps read it, with equal outputs": (teardown(**BY_NAME, **OUTPUT), BY_NAME | OUTPUT, False),
-        "the teardown reads it, with equal outputs": (teardown(**DROP_BY_NAME, **OUTPUT), DROP_BY_NAME | OUTPUT, True),
-        "a template and the teardown have it, with equal outputs": (
-            teardown(command="createdb pr-7", **DROP_BY_NAME, **OUTPUT),
-            DROP_BY_NAME | OUTPUT,
-            False,
-        ),
-        "only the command differs": (teardown(command="createdb pr-7"), {}, True),
-        "it is only in a message": (teardown(ENVIRONMENT, ("echo $NYL_ENVIRONMENT",)), {}, True),
-        "both steps log it": (teardown(**LOGGED), LOGGED, True),
-        "both steps of another unit log it": (teardown(name="copy", **LOGGED), LOGGED, True),
-        "both read the same unit name": (teardown(UNIT, UNIT), {}, True),
-        "both read another unit name": (teardown(UNIT, UNIT, name="copy"), {}, False),
-        "another unit name that is not read": (teardown(name="copy"), {}, True),
-        "other outputs that are not read": (teardown(outputs={"id": 1}), {"outputs": {"id": 2}}, True),
-        "other outputs that are read": (teardown((), RECEIPT, outputs={"id": 1}), {"outputs": {"id": 2}}, False),
-        "equal outputs that are read": (teardown((), RECEIPT, outputs={"id": 1}), {"outputs": {"id": 1}}, True),
-        "equal outputs that are read, and another size": (
-            teardown((), RECEIPT, values={"size": 1}, **OUTPUT),
-            OUTPUT,
-            True,
-        ),
-        "no outputs to read": (teardown((), RECEIPT), {"outputs": {"id": 1}}, True),
+        "the same unit": ({"db"}, {}, {}, True),
+        "the same unit with the preview's name": ({"db"}, {"teardown": "dropdb pr-7"}, {}, True),
+        "the same unit with a variable": ({"db"}, BY_NAME, BY_NAME, True),
+        "a former name": ({"store", "db"}, OTHER, {}, True),
+        "a former name in dev": ({"store"}, OTHER, {"movedFrom": "store"}, True),
+        "a copy": ({"copy"}, {}, {}, True),
+        "a copy with another command": ({"copy"}, {"command": "true"}, {}, True),
+        "a copy with a reference": ({"copy"}, {"teardown": ["drop", HOST]}, {"teardown": ("drop", "a")}, True),
+        "a reference in another step": ({"copy"}, {"teardown": ["rm", HOST]}, {"teardown": ["drop", "a"]}, False),
+        "more arguments": ({"copy"}, {"teardown": ["drop", HOST]}, {"teardown": ["drop"]}, False),
+        "another teardown": ({"copy"}, OTHER, {}, False),
+        "other values": ({"copy"}, {"values": {"name": "pr-7"}}, {}, False),
+        "another directory": ({"copy"}, {"workingDir": "preview"}, {}, False),
     },
 )
-def test_a_declared_command_owns_the_resources_of_a_teardown_that_is_not_separate(own, declared, is_shared):
-    assert (declared_owner_of(own, [deployed("dev", **declared)]) is not None) == is_shared
-
-
-@table(
-    "failed, expected",
-    {
-        "unchanged": (teardown(), False),
-        "changed": (teardown(teardown="dropdb other"), True),
-        "with the name": (teardown(teardown="dropdb shop-pr-7"), False),
-        "with the name in another form": (teardown(teardown="dropdb shop_pr_7"), False),
-        "with the name of another preview": (teardown(teardown="dropdb shop-pr-70"), True),
-        "with the name in a message": (teardown(teardown="echo removing pr-7; dropdb other"), True),
-        "with the name in unread inputs": (teardown(teardown="dropdb DNS", **NAMED), True),
-        "with the name in a variable": (teardown(teardown="dropdb $NS", **NAMED), False),
-        "with the name in a variable of a file": (teardown((), ("rm $NS",), teardown="./down.sh", **NAMED), False),
-        "with the name in the values": (teardown(teardown="./down.sh $NYL_INPUTS", **NAMED), False),
-        "with the name in a file": (teardown((), ENVIRONMENT, teardown="./down.sh"), False),
-        "with the name in an output": (teardown((), RECEIPT, teardown="./down.sh", outputs={"id": "pr-7"}), False),
-        "with an output that is not read": (teardown(teardown="./down.sh", outputs={"id": "pr-7"}), True),
-    },
-)
-def test_a_failed_push_needs_the_name_of_the_preview_to_change_a_teardown(failed, expected):
-    assert may_be_foreign(failed, deployed("pr-7").document) == expected
-
-
-@table(
-    "own, expected",
-    {
-        "no name": (teardown(), True),
-        "the preview's name": (teardown(teardown="dropdb pr-7"), False),
-        "the preview's name, and outputs": (teardown(teardown="dropdb pr-7", **OUTPUT), True),
-        "both steps read the environment": (teardown(**BY_NAME), False),
-        "only the teardown reads it": (teardown(**DROP_BY_NAME), True),
-    },
-)
-def test_declared_environments_are_read_only_for_a_teardown_that_may_be_theirs(own, expected):
-    assert may_have_declared_owner(own) is expected
-
-
-@table(
-    "skipped, expected",
-    {
-        "no variable": (teardown(), False),
-        "a size that is not read": (teardown(env={"values": {"SIZE": "small"}}), False),
-        "the name in a tool's variable": (teardown(env={"values": {"HELM_NAMESPACE": "pr-7"}}), True),
-        "the environment in the command": (teardown(command="createdb $NYL_ENVIRONMENT"), True),
-        "the environment in a pipe": (teardown(teardown={"command": "echo DROP $NYL_ENVIRONMENT | psql"}), True),
-        "the environment in the command's files": (teardown(ENVIRONMENT), True),
-        "the environment in the teardown's files": (teardown((), ENVIRONMENT), True),
-        "a passed variable": (teardown(teardown="dropdb $DB", env={"passthrough": ["DB"]}), True),
-        "an optional pattern": (teardown(teardown="printenv\tCI_DB", env={"optional": ["CI_*"]}), True),
-        "a variable that is not passed": (teardown(teardown="dropdb $DB_NAME", env={"passthrough": ["DB"]}), False),
-        "no teardown": (Teardown(DeployedScript(desired(), None), ENVIRONMENT), False),
-    },
-)
-def test_a_variable_may_give_a_preview_its_own_resources(skipped, expected):
-    owner = deployed("dev", teardown=skipped.unit.document.spec.get("teardown"))
-    assert may_be_own(skipped, owner) is expected
-
-
-def test_another_argument_may_give_a_preview_its_own_resources():
-    assert may_be_own(teardown(teardown="dropdb shop-7"), deployed("dev"))
+def test_a_declared_command_owns_the_resources_of_the_same_unit_or_a_copy(names, own, declared, is_shared):
+    assert (declared_owner_of(names, SPEC | own, [deployed("dev", **declared)]) is not None) == is_shared
 
 
 @table(
     "recorded, claims, expected",
     {
         "the preview's name": ({}, ["shared", "db/pr_7"], True),
+        "another preview's name": ({}, ["db/pr-70"], False),
         "a fixed name": ({}, ["shared"], False),
         "recorded claims": ({"claims": ["db/pr-7"]}, ["db/pr-7"], False),
     },
 )
 def test_a_correction_can_claim_the_previews_own_resource(recorded, claims, expected):
-    assert adds_own_claim(deployed("pr-7", claims=claims).document, deployed("pr-7", **recorded).document) is expected
-
-
-def test_a_unit_without_a_receipt_has_no_outputs():
-    assert DeployedScript(desired(), None).outputs == DeployedScript(desired(), observed()).outputs == {}
+    assert adds_own_claim(deployed("pr-7", claims=claims), deployed("pr-7", **recorded)) is expected
 
 
 DROP = {"teardown": "drop"}
