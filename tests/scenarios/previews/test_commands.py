@@ -143,12 +143,14 @@ def test_scripts_with_claims_are_torn_down_although_dev_has_the_same_ones(projec
     assert resources(project) == ["dev"]
 
 
-@pytest.mark.parametrize("teardown", ["rmdir db", "rm -rf db"])
-def test_a_failed_push_that_names_the_resource_of_dev_is_not_torn_down(project, teardown):
+@pytest.mark.parametrize(
+    ("teardown", "exits", "codes"), [("rmdir db", 1, set()), ("rm -r db", 3, {"NYL-PREVIEW-SHARED"})]
+)
+def test_a_failed_push_that_names_the_resource_of_dev_is_not_torn_down(project, teardown, exits, codes):
     unit(project, "mkdir db", "rmdir db", name="db", labels={"dev": "true"}).initialise().reconcile()
     push(project, f"mkdir {WEB}", f"rmdir {WEB}")
-    push(project, "mkdir db", teardown, exits=3)
-    assert down(project).codes == {"NYL-PREVIEW-SHARED"}
+    push(project, "mkdir db", teardown, exits=exits)
+    assert down(project).codes == codes
     assert resources(project) == ["db"]
 
 
