@@ -94,7 +94,7 @@ def needs_environment_record(finished: FinishedRun, transition: Transition, reco
 def _is_waiting_rollback(finished: FinishedRun) -> bool:
     """Return whether a run is a rollback with work, which starts a pause even if every unit waits at a deletion."""
     # A terminal asks about such a plan next, and the person may decline the whole rollback.
-    awaits_answer = any(row.cause is Cause.UNCONFIRMED for row in finished.shown)
+    awaits_answer = finished.can_ask and any(row.cause is Cause.UNCONFIRMED for row in finished.shown)
     return finished.pausing.is_rollback and finished.pausing.has_work and not awaits_answer
 
 

@@ -61,6 +61,8 @@ class FinishedRun(Struct, frozen=True, dict=True):
     plan_digest: str | None = None
     """The digest of the file passed to --plan."""
     local: bool = False
+    can_ask: bool = False
+    """Whether a person at a terminal is asked about the stopped plans after the run."""
     failed_rollbacks: frozenset[str] = frozenset()
     """The scripts that failed while the run was returning them to an older version."""
     options: RunOptions = RunOptions()

@@ -49,6 +49,12 @@ def test_a_declined_return_to_an_older_commit_starts_no_pause(released: World) -
     assert resources(released) == [2, 2]
 
 
+def test_a_job_that_returns_to_an_older_commit_and_waits_starts_a_pause(released: World) -> None:
+    assert released.job("-e", "staging", "--source", "HEAD~", exits=2).unit("db", "staging")["cause"] == "unconfirmed"
+    assert "NYL-STAGE-ROLLED-BACK" in released.job("-e", "prod", exits=2).codes
+    assert resources(released) == [2, 1]
+
+
 def test_a_terminal_asks_once_for_each_stage_and_continues(released: World) -> None:
     released.reconcile("-e", "prod")
     stacks.module(released, "a", count=1).commit()

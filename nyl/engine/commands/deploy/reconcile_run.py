@@ -397,6 +397,9 @@ class ReconcileRun(Run):
 
     def _run_limits(self, snapshot: StateSnapshot) -> RunLimits:
         request = self._request
+        # A preview's data is disposable, so `nyl preview up` stops at no loss either.
+        if self._prepared.environment.is_preview or not self._workspace.config.orchestration.confirm:
+            request = replace(request, lacks_consent=False)
         has_source = self._prepared.source.override is not None
         has_promoted_rollback = self._deploys_promoted_rollback(snapshot)
         return RunLimits(
@@ -644,6 +647,7 @@ class ReconcileRun(Run):
             failed_rollbacks=frozenset(filter(self._is_failed_rollback, self._outcome.ended)),
             options=self._run_options,
             pausing=self._final_pausing(),
+            can_ask=self._request.confirmation is not None,
             reapplies=self._request.reapply,
             own_inputs_digests=self._own_inputs_of_stopped_units(),
             fails_on_attestations=self._workspace.config.orchestration.fail_on_failed_attestation,
