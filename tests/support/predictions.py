@@ -24,7 +24,15 @@ Kind = Literal[
 PLANS = {"reconcile": ("plan", "--preview"), "teardown": ("plan", "--teardown")}
 SHARED_FLAGS = {"--all", "--worktree", "--local", "--reapply"}
 SHARED_OPTIONS = {"-e", "--environment", "-l", "--selector", "-g", "--group", "--unit", "--source", "--concurrency"}
-CAUSED_BY_OPTIONS = {"outside-plan", "unseen", "no-destroy", "teardown-not-allowed", "inputs-differ", "plan-differs"}
+CAUSED_BY_OPTIONS = {
+    "outside-plan",
+    "unseen",
+    "no-destroy",
+    "unconfirmed",
+    "teardown-not-allowed",
+    "inputs-differ",
+    "plan-differs",
+}
 ERRORS_OF_OPTIONS = {"NYL-APPROVAL-INVALID"}
 CAUSED_BY_POLICIES = {"policy-denied", "policy-waiver"}
 CAUSED_BY_OTHERS = {"producer", "leaving-consumer", "run-stopped", "teardown-wait"}

@@ -297,7 +297,7 @@ def test_the_command_that_ends_one_pause_keeps_that_of_another_stage(staged: Wor
     staged.nyl("rollback", "-e", "staging", "--yes")
     release(staged, "fix", "mail")
 
-    stopped = staged.reconcile("-e", "staging", "-e", "prod", "--approve", "prod/mail", exits=2)
+    stopped = staged.job("-e", "staging", "-e", "prod", "--approve", "prod/mail", exits=2)
 
     assert commands_in(stopped.diagnostics[0]) == [["reconcile", "-e", "staging", "--output", "json", "--end-rollback"]]
     assert "prod was rolled back" in stop_of(stopped)["message"]

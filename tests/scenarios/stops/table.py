@@ -392,7 +392,7 @@ ROWS = (
         unit="stack",
         destroys=(),
     ),
-    Row(Cause.POLICY_WAIVER, checked_by("approval"), agreeing=(PLAN,)),
+    Row(Cause.POLICY_WAIVER, checked_by("approval"), command=f"{RECONCILE} --yes", agreeing=(PLAN,)),
     Row(Cause.NEWER_COMMIT, behind_the_tip, "", f"{RECONCILE} --approve db", (PLAN,), in_workflows=False),
     Row(
         Cause.POLICY_DENIED,

@@ -213,7 +213,9 @@ class World:
 
         It passes --yes, because most tests delete a resource only to set up a case. `job` has the default.
         """
-        consent = () if "NYL_EXE" in os.environ else ("--yes",)  # An earlier release may lack the option.
+        # Either variable can select an earlier release, which may lack the option.
+        may_be_earlier_release = "NYL_EXE" in os.environ or "PYTHONPATH" in (options.get("environ") or {})
+        consent = () if may_be_earlier_release else ("--yes",)
         return self.job(*arguments, *consent, exits=exits, **options)
 
     def job(self, *arguments: str | Path, exits: int | Sequence[int] | None = 0, **options: Any) -> Invocation:
