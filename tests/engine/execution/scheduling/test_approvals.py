@@ -62,7 +62,7 @@ def test_a_unit_that_changed_its_kind_is_approved_for_the_teardown_of_what_it_wa
         (DecisionStatus.HELD, "does not lift the hold", "nyl resume -e dev --unit db"),
         (DecisionStatus.FAILED, "requires `nyl recover`", "nyl recover -e dev --unit db --retry --reason <text>"),
         (DecisionStatus.UNCERTAIN, "requires `nyl recover`", "nyl recover -e dev --unit db --retry --reason <text>"),
-        (DecisionStatus.DRIFTED, "driftRepair: manual", "--unit db --reapply --reason <text>"),
+        (DecisionStatus.DRIFTED, "driftRepair: converge", "--unit db --reapply --reason <text>"),
     ],
 )
 def test_an_approval_that_cannot_make_its_unit_run_is_reported(status: DecisionStatus, reported: str, fix: str) -> None:
