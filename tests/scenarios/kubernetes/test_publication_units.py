@@ -98,6 +98,19 @@ def test_a_manual_edit_is_drift_that_the_next_reconcile_repairs(world: Publicati
     world.report("verify", "-e", "dev")
 
 
+@pytest.mark.long
+def test_production_keeps_a_manual_edit_until_the_next_release(world: PublicationWorld) -> None:
+    world.environment("dev", {"stage": "production"}).commit()
+    world.by_hand({f"prod/{SETTINGS}": "edited\n"})
+    world.report("verify", "-e", "dev", exits=3)
+    assert "NYL-UNIT-DRIFTED" in world.reconcile().codes
+    assert world.published() == "edited"
+    world.image(OTHER).commit()
+    assert "NYL-DRIFT-REVERTED" in world.plan().codes
+    assert "NYL-DRIFT-REVERTED" in world.reconcile().codes
+    assert f"region: {OTHER}" in world.published()
+
+
 def test_without_that_finding_only_a_forced_run_writes_over_what_was_edited(world: PublicationWorld) -> None:
     world.by_hand({f"prod/{SETTINGS}": "edited\n"})
     world.image(OTHER).commit()
