@@ -76,7 +76,8 @@ class TreeWorld(World):
             self.git("commit", "-q", "-m", "By hand", cwd=location)
             commit = self.git("rev-parse", "HEAD", cwd=location)
             pushed = self.git("push", "--porcelain", "origin", "HEAD:refs/heads/deploy", cwd=location, check=False)
-            if "Done" in pushed:
+            # Git also prints "Done" after a rejection, whose line starts with "!".
+            if "Done" in pushed and "\n!\t" not in pushed:
                 return commit
         raise AssertionError("publications were quicker every time")
 
