@@ -113,7 +113,7 @@ class _Check(Struct, frozen=True, dict=True):
         if not is_late:
             return self.resumed_units(stage, store, snapshot)
         for rollback in past_rollbacks(store, snapshot, self._run, ancestry):
-            if stops_stage(rollback, self._run, ancestry):
+            if stops_stage(rollback, self._run, ancestry) and not self._has_restored_version(rollback):
                 return [StageStop(rollback, newer_commit=position.commit)]
         return []
 
@@ -129,9 +129,18 @@ class _Check(Struct, frozen=True, dict=True):
             # If the tip has the same version, the person has resumed that one, as after a false alarm.
             if not stops_stage(rollback, self._run, ancestry) or not self.tip.may_change(unit):
                 continue
-            if self._has_version_of(rollback.removed_commit, unit):
+            # A rollback from v3 to v1 has undone v2 too.
+            is_between = ancestry.is_older(self._run.commit, rollback.removed_commit)
+            has_version_between = is_between and not self._has_restored_version(rollback)
+            if has_version_between or self._has_version_of(rollback.removed_commit, unit):
                 stops.append(StageStop(rollback, newer_commit=self.tip.commit))
         return stops
+
+    def _has_restored_version(self, rollback: StageRollback) -> bool:
+        """Return whether the run is known to deploy the version to which a unit was rolled back."""
+        if not isinstance(rollback, RolledBackUnit) or rollback.restored_commit is None:
+            return False
+        return self._has_version_of(rollback.restored_commit, rollback.unit)
 
     def _has_version_of(self, commit: str, unit: str) -> bool:
         """Return whether the run is known to deploy a unit as another commit declares it."""

@@ -34,8 +34,7 @@ def past_rollbacks(
             return
         operation = revision.trailers.get(OPERATION)
         if operation == "resume" and (held := timeline.parent(revision)):
-            units = _undone_units(stage, reader, timeline, held, run.edited)
-            yield from (each for each in units if contains(run.commit, each.removed_commit, ancestry))
+            yield from _undone_units(stage, reader, timeline, held, run.edited)
         if record.override and record.override.pause:
             yield PausedStage(stage, record.override.pause)
         elif operation == "reconcile" and contains(run.commit, record.source_commit, ancestry):
@@ -55,4 +54,6 @@ def _undone_units(
             reader.read(codec.DESIRED_UNIT, each, each.paths.desired(name)) for each in revisions
         ):
             _first_held, undone = start
-            yield RolledBackUnit(stage, name, document.hold, undone.source_commit, restored_commit=None)
+            # A rollback that never started the unit has left its commit unchanged.
+            restored = None if document.source_commit == undone.source_commit else document.source_commit
+            yield RolledBackUnit(stage, name, document.hold, undone.source_commit, restored)

@@ -73,7 +73,6 @@ def timeline_in_memory():
         "a pause behind a later hold": ([*FIXED, ("hold", {})], "v3", ["v2"]),
         "a resumed unit": (RESUMED, "v2", ["v2"]),
         "a resume behind a later freeze": ([*RESUMED, ("freeze", {})], "v2", ["v2"]),
-        "a commit from before its bug": (RESUMED, "v1", []),
         "its deployed fix": ([*RESUMED, deploy("v3")], "v3", []),
         "a unit that is still held": ([*RELEASES, ROLL_BACK_CART, ("freeze", {})], "v2", []),
         "a person's hold after the fix": ([*RESUMED, deploy("v3"), HOLD_CART, RESUME], "v3", []),
@@ -184,6 +183,19 @@ def test_a_job_behind_an_earlier_stage_stops_if_it_may_have_the_bug(staging, com
 def test_until_the_fix_is_deployed_only_a_job_with_the_undone_version_stops(stage, commit, facts, stops):
     facts = {"tip": tip(), stage: RESUMED} | facts
     assert newer_commits(commit, **facts) == (["v9"] if stops else [])
+
+
+@pytest.mark.parametrize("after", [[], [deploy("v4")]], ids=["resumed", "fixed"])
+@table("version, stops", {"an earlier bug": ("first bug", True), "the restored version": ("good", False)})
+def test_a_job_between_the_commits_of_a_units_rollback_needs_the_restored_version(after, version, stops):
+    staging = [*RELEASES, deploy("v3"), ROLL_BACK_CART, RESUME, *after]
+    versions = {"v1": "good", "v2": version, "v3": "bug", "v4": "fix"}
+    assert bool(newer_commits("v2", staging, tip=tip(), versions=versions)) == stops
+
+
+def test_a_rollback_that_never_started_its_unit_has_restored_no_commit():
+    staging = [*RELEASES, ("reconcile", cart("v2", HOLD)), ("resume", cart("v2")), deploy("v4")]
+    assert newer_commits("v2", staging) == ["v4"]
 
 
 def test_an_environments_own_pause_is_not_that_of_an_earlier_stage():

@@ -315,3 +315,19 @@ def test_a_late_job_from_before_the_bug_passes(staged: World) -> None:
 
     staged.forget().reconcile("-e", "prod", cwd=before_bug)
     assert staged.ran() == ["cart"]
+
+
+@pytest.mark.long
+def test_a_late_job_stops_after_a_units_rollback_across_two_releases(staged: World) -> None:
+    good = release(staged, "v2")
+    staged.reconcile("-e", "staging")
+    release(staged, "first bug")
+    first_bug = staged.clone("first-bug", "--depth=1")
+    staged.reconcile("-e", "staging")
+    roll_back_staging(staged, "--unit", "cart", "--revision", good)
+    release(staged, "fix")
+    staged.nyl("resume", "-e", "staging", "--unit", "cart")
+    staged.reconcile("-e", "staging")
+
+    assert stop_of(staged.forget().reconcile("-e", "prod", cwd=first_bug, exits=2))
+    assert staged.ran() == []
