@@ -194,7 +194,7 @@ class NylProject(StackProject):
 
     def _script(self, step: Step) -> str:
         setup = "nyl state init -e bench\n" if step in (Step.NEW_PLAN, Step.FIRST_APPLY) else ""
-        command = "reconcile" if step.applies else "verify" if step is Step.DRIFT_CHECK else "plan --preview"
+        command = "reconcile --yes" if step.applies else "verify" if step is Step.DRIFT_CHECK else "plan --preview"
         return f"{setup}nyl {command} -e bench --concurrency {_SLOTS}"
 
 
