@@ -49,6 +49,17 @@ def die_at(world, point, name):
 
 
 @pytest.mark.long
+def test_a_job_deletes_a_previews_resource_without_consent(project):
+    module(project, "app", 3).initialise()
+    up(project, "pr-2")
+    module(project, "app", 2).commit()
+    up(project, "pr-2")
+    assert len(resource_ids(project, "pr-2")) == 2
+    project.job("-e", "pr-2", "--source", module(project, "app", 1).commit())
+    assert len(resource_ids(project, "pr-2")) == 1
+
+
+@pytest.mark.long
 def test_branches_get_separate_resources_that_outlive_the_branch_until_their_removal(project):
     project.initialise().reconcile()
     dev = resource_ids(project, "dev"), project.state()
