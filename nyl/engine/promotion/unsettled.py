@@ -34,19 +34,19 @@ def unsettled_reason(states: SettledVersions) -> str:
     return f"Environment {snapshot.environment} needs a complete reconcile of a commit that declares the path."
 
 
-def settling_step(snapshot: StateSnapshot) -> str:
-    """Return the fix for a promotion from an environment that is not settled."""
+def settling_step(snapshot: StateSnapshot, then: str) -> str:
+    """Return the fix for an environment that is not settled. `then` is the last step, such as "promote again"."""
     name = snapshot.environment
     reconcile = command("reconcile", name)
     record = snapshot.environment_record
     drifted = [unit for unit in (record.ownership if record else ()) if _stored_problem(snapshot, unit) == DRIFTED]
     if not drifted:
-        return Sentence("run ", reconcile, " until all units are current, then promote again")
+        return Sentence("run ", reconcile, f" until all units are current, then {then}")
     # A plain reconcile would never be enough in an environment that keeps its drift.
     reapply = reconcile.with_options(unit=drifted, reapply=True, reason=REASON)
     holds = run_steps([command("hold", name, unit=unit, reason=REASON) for unit in drifted])
-    then = Sentence("; then run ", reconcile, " and promote again")
-    return Sentence("to discard the manual change, run ", reapply, "; to keep it, ", holds, then)
+    afterwards = Sentence("; then run ", reconcile, f", and {then}")
+    return Sentence("to discard the manual change, run ", reapply, "; to keep it, ", holds, afterwards)
 
 
 def _waiting_units(states: SettledVersions) -> dict[str, str]:

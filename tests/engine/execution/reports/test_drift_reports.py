@@ -58,6 +58,6 @@ def test_drift_is_work_only_if_the_run_repairs_it(repair):
 
 def test_a_drifted_source_of_a_promotion_needs_a_repair_or_a_hold():
     estate = drifted()
-    assert "--unit pool --reapply" in settling_step(estate.state)
-    assert "nyl hold -e dev --unit pool" in settling_step(estate.state)
-    assert "until all units are current" in settling_step(estate.hold("pool").state)
+    assert "--unit pool --reapply" in settling_step(estate.state, "promote")
+    assert "nyl hold -e dev --unit pool" in settling_step(estate.state, "promote")
+    assert "until all units are current" in settling_step(estate.hold("pool").state, "promote")
