@@ -397,9 +397,6 @@ class ReconcileRun(Run):
 
     def _run_limits(self, snapshot: StateSnapshot) -> RunLimits:
         request = self._request
-        # A preview's data is disposable, so `nyl preview up` stops at no loss either.
-        if self._prepared.environment.is_preview or not self._workspace.config.orchestration.confirm:
-            request = replace(request, lacks_consent=False)
         has_source = self._prepared.source.override is not None
         has_promoted_rollback = self._deploys_promoted_rollback(snapshot)
         return RunLimits(
