@@ -113,7 +113,7 @@ class _Check(Struct, frozen=True, dict=True):
         if not is_late:
             return self.resumed_units(stage, store, snapshot)
         for rollback in past_rollbacks(store, snapshot, self._run, ancestry):
-            if stops_stage(rollback, self._run, ancestry) and not self._has_restored_version(rollback):
+            if stops_stage(rollback, self._run, ancestry) and not self._has_accepted_version(rollback, snapshot):
                 return [StageStop(rollback, newer_commit=position.commit)]
         return []
 
@@ -131,16 +131,18 @@ class _Check(Struct, frozen=True, dict=True):
                 continue
             # A rollback from v3 to v1 has undone v2 too.
             is_between = ancestry.is_older(self._run.commit, rollback.removed_commit)
-            has_version_between = is_between and not self._has_restored_version(rollback)
+            has_version_between = is_between and not self._has_accepted_version(rollback, snapshot)
             if has_version_between or self._has_version_of(rollback.removed_commit, unit):
                 stops.append(StageStop(rollback, newer_commit=self.tip.commit))
         return stops
 
-    def _has_restored_version(self, rollback: StageRollback) -> bool:
-        """Return whether the run is known to deploy the version to which a unit was rolled back."""
-        if not isinstance(rollback, RolledBackUnit) or rollback.restored_commit is None:
+    def _has_accepted_version(self, rollback: StageRollback, snapshot: StateSnapshot) -> bool:
+        """Return whether the run deploys the version that a unit's rollback restored, or that the stage now runs."""
+        if not isinstance(rollback, RolledBackUnit):
             return False
-        return self._has_version_of(rollback.restored_commit, rollback.unit)
+        commits = {rollback.restored_commit, deployed_commits(snapshot).get(rollback.unit)}
+        commits.discard(rollback.removed_commit)  # The stage still runs it if the rollback has failed.
+        return any(self._has_version_of(commit, rollback.unit) for commit in commits if commit)
 
     def _has_version_of(self, commit: str, unit: str) -> bool:
         """Return whether the run is known to deploy a unit as another commit declares it."""

@@ -100,11 +100,21 @@ def tip(*, may_change=True):
 
 
 def newer_commits(
-    commit, staging=(), prod=(), tip=None, *, units=("cart",), has_fingerprint=False, versions=None, deployed="v0"
+    commit,
+    staging=(),
+    prod=(),
+    tip=None,
+    *,
+    units=("cart",),
+    has_fingerprint=False,
+    versions=None,
+    deployed="v0",
+    staged="v0",
 ):
     """Check a job that changes `cart` in `prod`, and return the newer commit of each stop.
 
     `versions` has the version of `cart` at each commit that still exists, or None if that commit lacks the unit.
+    `deployed` is its commit in `prod`, and `staged` that in `staging`.
     """
     versions = versions or {"v1": "good", "v2": "bug", "v3": "bug", "v4": "fix"}
     declared = {name: environment(name) for name in ("staging", "prod")}
@@ -133,7 +143,7 @@ def newer_commits(
         SourceRemote=lambda _: SimpleNamespace(has_commit=versions.__contains__),
         UnitVersions=lambda *_: unit_versions,
         read_latest_position=lambda *arguments: position_of(arguments[-1].environment_record),
-        deployed_commits=lambda _: {"cart": deployed},
+        deployed_commits=lambda snapshot: {"cart": deployed if snapshot is own_state else staged},
         environment_producers=lambda _: {name: set() for name in declared},
         _is_edited=lambda *_: True,
     ):
@@ -195,7 +205,13 @@ def test_a_job_between_the_commits_of_a_units_rollback_needs_the_restored_versio
 
 def test_a_rollback_that_never_started_its_unit_has_restored_no_commit():
     staging = [*RELEASES, ("reconcile", cart("v2", HOLD)), ("resume", cart("v2")), deploy("v4")]
-    assert newer_commits("v2", staging) == ["v4"]
+    assert newer_commits("v2", staging, staged="v2") == ["v4"]
+
+
+@table("commit, newer", {"the fix": ("v4", []), "the bug": ("v3", ["v5"])})
+def test_a_late_job_passes_with_the_version_that_the_earlier_stage_now_runs(commit, newer):
+    versions = {"v1": "good", "v2": "bug", "v3": "bug", "v4": "fix", "v5": "fix"}
+    assert newer_commits(commit, [*RESUMED, deploy("v5")], versions=versions, staged="v5") == newer
 
 
 def test_an_environments_own_pause_is_not_that_of_an_earlier_stage():
