@@ -267,7 +267,7 @@ def test_a_pull_request_can_repair_its_base_unless_a_policy_is_unreadable(dev):
     bucket(policy(dev, command=_REJECTS_PUBLIC), "private").initialise()
     dev.write("units/broken.yaml", resource("units.gitops.nyl/v1", "Commmand", "broken", {})).commit()
     assert results(pull_request(dev.remove("units/broken.yaml"))(exits=0)) == [("security", "pass")]
-    assert dev.plan("--base", "origin/main", exits=1).codes == {"NYL-SOURCE-MISSING"}
+    assert dev.plan("--base", "trunk", exits=1).codes == {"NYL-SOURCE-MISSING"}
     policy(dev, command=_REJECTS_PUBLIC, enforcement="block").commit()
     unreadable = pull_request(dev.remove("policies"))(exits=1)
     assert unreadable.diagnostics[0]["message"].startswith("The policies of commit")

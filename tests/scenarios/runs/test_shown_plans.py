@@ -57,7 +57,7 @@ def shop(tmp_path: Path) -> World:
 
 @pytest.mark.tools
 def test_an_unrelated_merge_does_not_approve_a_waiting_deletion(shop: World) -> None:
-    deletion = merge(disks(shop, "b"), "deletion")
+    deletion = merge(disks(shop, "b"), "deletion", base="origin/main")
     readme = merge(shop.write("README.md", "Text"), "readme")
     assert (deploy(shop, readme, exits=2), disk_count(shop)) == ({"db": "awaiting-approval"}, 2)
     assert (deploy(shop, deletion, exits=0), disk_count(shop)) == ({"db": "executed"}, 1)
@@ -122,6 +122,6 @@ def test_a_later_merge_does_not_approve_the_removal_of_a_volume(tmp_path: Path, 
 @long
 @pytest.mark.tools
 def test_a_plan_whose_base_is_missing_approves_no_loss(shop: World) -> None:
-    plan = merge(disks(shop, "b"), "deletion", base="origin/main")
-    assert "Branch origin/main was not found" in plan.read_text()
+    plan = merge(disks(shop, "b"), "deletion", base="trunk")
+    assert "Branch trunk was not found" in plan.read_text()
     assert (deploy(shop, plan, exits=2), disk_count(shop)) == ({"db": "awaiting-approval"}, 2)

@@ -227,6 +227,6 @@ def _base_commit(workspace: Workspace, branch: str, *, is_required: bool) -> str
         raise NylError(
             Code.SOURCE_MISSING,
             f"The policies of the base branch cannot be read: {remote.description} has no branch {branch}.",
-            "pass the name of an existing branch to --base, without the name of the remote",
+            "pass the name of an existing branch to --base",
         )
     return tip
