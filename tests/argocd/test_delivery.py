@@ -138,7 +138,8 @@ def test_a_merge_reaches_production_only_when_it_is_live_and_tested_in_staging(s
         return github.merge(), github.gates, shop.ran()
 
     deployed = (True, STAGES, ["smoke", "smoke"])
-    shop.reconcile("-e", "staging", "-e", "production", exits=2)
+    for stage in STAGES:  # Each waits for Argo CD, so one command would stop after the first.
+        shop.reconcile("-e", stage, exits=2)
     shop.bootstrap()
 
     shop.web(suspend=True)
