@@ -44,7 +44,7 @@ def unqualified_error(search: Search) -> NylError:
     # If dev has no current version, an automatic request should wait for one, so that advice replaces `fix`.
     is_source_unsettled = not search.request.names_version and search.source_versions.current is None
     if is_source_unsettled:
-        settle = settling_step(search.source_versions.snapshot, "promote again")
+        settle = settling_step(search.source_versions)
         return NylError(code, f"{message} {unsettled_reason(search.source_versions)}", settle)
     return NylError(code, message, fix)
 

@@ -4,7 +4,6 @@ from nyl.core.sentences import REASON, Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.model.results import Result
 from nyl.engine.promotion.states import SettledVersions
-from nyl.engine.rules.executions.drift import DRIFTED, drift_of
 from nyl.engine.rules.promotions.overtaking import runs_held_version
 from nyl.engine.rules.resources.attempts import has_attempt
 from nyl.engine.rules.rollbacks.advice import run_steps
@@ -34,19 +33,18 @@ def unsettled_reason(states: SettledVersions) -> str:
     return f"Environment {snapshot.environment} needs a complete reconcile of a commit that declares the path."
 
 
-def settling_step(snapshot: StateSnapshot, then: str) -> str:
-    """Return the fix for an environment that is not settled. `then` is the last step, such as "promote again"."""
-    name = snapshot.environment
+def settling_step(states: SettledVersions) -> str:
+    """Return the fix for a promotion from an environment that is not settled."""
+    name = states.snapshot.environment
     reconcile = command("reconcile", name)
-    record = snapshot.environment_record
-    drifted = [unit for unit in (record.ownership if record else ()) if _stored_problem(snapshot, unit) == DRIFTED]
+    drifted = [unit for unit, result in _waiting_units(states).items() if result == Result.DRIFTED]
     if not drifted:
-        return Sentence("run ", reconcile, f" until all units are current, then {then}")
-    # A plain reconcile would never be enough in an environment that keeps its drift.
+        return Sentence("run ", reconcile, " until all units are current, then promote again")
+    # A plain reconcile would never be enough with `driftRepair: manual`.
     reapply = reconcile.with_options(unit=drifted, reapply=True, reason=REASON)
     holds = run_steps([command("hold", name, unit=unit, reason=REASON) for unit in drifted])
-    afterwards = Sentence("; then run ", reconcile, f", and {then}")
-    return Sentence("to discard the manual change, run ", reapply, "; to keep it, ", holds, afterwards)
+    then = Sentence("; then run ", reconcile, " and promote again")
+    return Sentence("to discard the manual change, run ", reapply, "; to keep it, ", holds, then)
 
 
 def _waiting_units(states: SettledVersions) -> dict[str, str]:
@@ -74,6 +72,4 @@ def _stored_problem(snapshot: StateSnapshot, unit: str) -> str | None:
     if not (desired and observed and observed.receipt):
         return "not deployed"
     is_current = observed.receipt.execution_key == desired.execution_key and not has_attempt(desired, observed)
-    if not is_current:
-        return "outdated"
-    return DRIFTED if drift_of(observed, snapshot) and not desired.hold else None
+    return None if is_current else "outdated"

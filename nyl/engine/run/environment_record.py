@@ -17,7 +17,6 @@ from nyl.engine.execution.reports.unit_reports import held_unit
 from nyl.engine.model.stops import Cause
 from nyl.engine.prepare.environments.promotions import applied_sequence, restores_promoted_commit
 from nyl.engine.rules.executions.decision import DecisionStatus
-from nyl.engine.rules.executions.drift import drift_of
 from nyl.engine.rules.executions.holds import with_pending
 from nyl.engine.rules.promotions.overtaking import runs_held_version
 from nyl.engine.rules.removal.former_units import as_released, former_units, without_recorded
@@ -135,7 +134,7 @@ def _may_settle(finished: FinishedRun) -> bool:
 
 
 def _counts_as_settled(finished: FinishedRun, name: str) -> bool:
-    """Return whether a unit is current, active and without a condition or drift, or is held at a known version."""
+    """Return whether a unit is current, active and without a condition, or is held at a known version."""
     document = finished.ledger.desired_of(name)
     if document is not None and document.hold is not None:
         return _has_recorded_hold(finished, name, document)
@@ -143,9 +142,6 @@ def _counts_as_settled(finished: FinishedRun, name: str) -> bool:
         return False
     observed = finished.ledger.observed_of(name)
     if observed is not None and observed.condition is not None:
-        return False
-    # A release may work in `prod-eu` only because of a manual change, which a promotion would not pass on.
-    if drift_of(observed, finished.ledger.snapshot) is not None:
         return False
     return finished.resolutions[name].status is DecisionStatus.CURRENT
 

@@ -145,14 +145,30 @@ class TestDriftedUnit:
         assert "NYL-ATTESTATION-FAILED" in edit_pool(world).reconcile(*PROD, exits=3).codes
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("choice", ["discard", "keep"])
-def test_a_promotion_from_a_drifted_production_prints_steps_that_work(world: World, choice: str) -> None:
-    declare(promotion_path(world.environment("prod-eu"), "prod-eu", "prod-us"), "pool", "small")
+def two_regions(world: World, **spec) -> None:
+    declare(promotion_path(world.environment("prod-eu", **spec), "prod-eu", "prod-us"), "pool", "small")
     declare(world, "web", "v1").initialise("prod-eu", "prod-us").reconcile("-e", "prod-eu")
-    world.nyl("promote", "prod-us")
+
+
+@pytest.mark.long
+def test_a_release_beside_kept_drift_is_attested_and_promoted(world: World) -> None:
+    two_regions(world, attestations=["qa"])
     declare(edit_pool(world, "prod-eu"), "web", "v2").commit()
     world.reconcile("-e", "prod-eu")
+
+    world.nyl("attest", "-e", "prod-eu", "--name", "qa", "--result", "pass")
+    assert KEPT in world.report("promote", "prod-us").codes
+    world.reconcile("-e", "prod-us")
+    assert live(world, "web", "prod-us") == "v2"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("choice", ["discard", "keep"])
+def test_a_promotion_past_a_waiting_repair_prints_steps_that_work(world: World, choice: str) -> None:
+    two_regions(world, driftRepair="manual")
+    world.nyl("promote", "prod-us")
+    declare(edit_pool(world, "prod-eu"), "web", "v2").commit()
+    world.reconcile("-e", "prod-eu", exits=2)
 
     refused = world.report("promote", "prod-us", exits=(1, 2))
     assert "pool (drifted)" in refused.diagnostics[0]["message"]

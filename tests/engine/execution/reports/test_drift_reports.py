@@ -6,7 +6,6 @@ from nyl.core.codes import Code
 from nyl.core.structs import replace
 from nyl.engine.execution.reports.drift_reports import planned_revert_warnings
 from nyl.engine.execution.reports.unit_reports import plan_row
-from nyl.engine.promotion.unsettled import settling_step
 from nyl.engine.rules.executions.run_rules import RunRules
 from nyl.engine.run.pauses import outdated_units
 from nyl.project.resources import DriftRepair
@@ -54,10 +53,3 @@ def test_a_run_warns_if_a_release_has_reverted_an_edit(declared, warns):
 def test_drift_is_work_only_if_the_run_repairs_it(repair):
     resolver = drifted().resolver(rules=RunRules(drift_repair=repair))
     assert bool(outdated_units(resolver.resolutions, resolver.ledger)) is (repair is DriftRepair.CONVERGE)
-
-
-def test_a_drifted_source_of_a_promotion_needs_a_repair_or_a_hold():
-    estate = drifted()
-    assert "--unit pool --reapply" in settling_step(estate.state, "promote")
-    assert "nyl hold -e dev --unit pool" in settling_step(estate.state, "promote")
-    assert "until all units are current" in settling_step(estate.hold("pool").state, "promote")
