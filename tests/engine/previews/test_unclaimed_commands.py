@@ -1,7 +1,9 @@
 """A Command needs `claims` if its template requires them, or if a declared environment runs it too."""
 
+import pytest
+
 from tests.engine.rules.tables import table
-from tests.support.worlds.previews import NAME, PREVIEWED, template
+from tests.support.worlds.previews import NAME, PREVIEWED, service, services, template, up
 
 
 @table(
@@ -36,3 +38,20 @@ SHARED = {"NYL-PREVIEW-SHARED"}
 def test_validation_lists_a_teardown_without_claims_that_dev_runs_too(world, spec, codes):
     template(world.environment()).unit("db", script="echo $NYL_ENVIRONMENT > owner", labels=PREVIEWED, **spec)
     assert world.report("validate").codes == codes
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("required", "labels", "expected"),
+    [
+        pytest.param(False, {}, [], id="dev runs it too"),
+        pytest.param(True, {"dev": "true"}, [], id="the template requires claims", marks=pytest.mark.long),
+        pytest.param(False, {"dev": "true"}, ["pr-7"], id="only previews run it", marks=pytest.mark.long),
+    ],
+)
+def test_a_reconcile_of_a_preview_refuses_a_command_that_needs_claims(world, required, labels, expected):
+    template(world.environment(unitSelector={"matchLabels": labels}), requireClaims=required)
+    up(service(world).initialise())
+    service(world, "db", claims=None).commit()
+    world.nyl("reconcile", "-e", "pr-7", "--source", "HEAD", exits=0 if expected else 3)
+    assert services(world, "db") == expected

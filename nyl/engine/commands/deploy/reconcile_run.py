@@ -90,6 +90,7 @@ from nyl.state.store import StateStore
 lazy from nyl.engine.commands.incidents.incidents import with_incident
 lazy from nyl.engine.execution.drivers.new_claims import probe_claims
 lazy from nyl.engine.execution.drivers.rechecks import DueRechecks
+lazy from nyl.engine.execution.drivers.unclaimed_commands import PreviewExecutor
 lazy from nyl.engine.promotion.record_warnings import rejected_promotions
 lazy from nyl.engine.resolution.kept_values import with_unpromoted_builds
 
@@ -579,7 +580,9 @@ class ReconcileRun(Run):
         executions = Executions(facts, units, resolver, execute, self._only, self._fail_fast, executor.claims)
         if self._prepared.environment.is_preview:
             probe = partial(probe_claims, executor, self._prepared)
-            executions = replace(executions, probe=probe, is_preview=True)
+            executions = replace(
+                executions, execute=PreviewExecutor(executor, self._prepared), probe=probe, is_preview=True
+            )
         for agenda in alternate_agendas(inspections, executions):
             yield from self._if_ready(agenda)
 

@@ -3,7 +3,7 @@
 If a unit's backend key is `db.tfstate` in every preview, removing `pr-7` would destroy the database of `pr-8`.
 `template_problems` finds that by rendering two *samples* and comparing their claims. A sample is a preview that this
 module only renders. If a Command has a teardown but no claims, the teardowns of the two samples are compared instead.
-If a declared environment runs that Command too, it needs claims.
+If a declared environment runs that Command too, it needs claims. `missing_claims_errors` checks that, also for a run.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -66,13 +66,41 @@ def template_problems(
 
     claim_conflicts = _claim_conflicts(workspace, project, tree, [first, second])
     units = check.units[first_name].values()
-    unclaimed = [unit for unit in units if _lacks_claims(unit)]
-    if template.requires_claims:
-        teardown_problems = [_missing_claims_error(unit) for unit in unclaimed]
-    else:
-        teardown_problems = list(_sharing_problems(project, unclaimed, check.units[second_name], states))
+    teardown_problems = _teardown_problems(project, template, units, check.units[second_name], states)
     input_problems = check_inputs(first, units)
     return _with_template_name(template, [*input_problems, *claim_conflicts, *teardown_problems])
+
+
+def lacks_claims(unit: CheckedUnit) -> bool:
+    """Return whether a unit is a Command with a teardown but no `claims`."""
+    spec = unit.rendered.spec
+    return unit.traits.declares_claims and "teardown" in spec and "claims" not in spec
+
+
+def missing_claims_errors(
+    project: Project, template: EnvironmentTemplate | None, unclaimed: Sequence[CheckedUnit], states: States | None
+) -> dict[str, Diagnostic]:
+    """Return an error for each `unclaimed` Command that a preview must not run. Raises NYL-REMOTE-UNAVAILABLE.
+
+    Without `states`, only the Environments of `project` are checked.
+    """
+    if template and template.requires_claims:
+        return {unit.name: _required_claims_error(unit) for unit in unclaimed}
+    projects = [project]
+    deployed = []
+    if unclaimed and states:
+        # The preview's branch may predate an Environment, or have removed the unit from it.
+        projects += default_branch_projects(states.workspace)
+        # `prod` may still run an older commit. A removal checks these Commands, so the deployment must too.
+        deployed = list(deployed_commands(declared_states(states).values()))
+    errors = {}
+    for unit in unclaimed:
+        names = {unit.name, *unit.rendered.former_names}
+        if environment := selecting_environment(names, projects):
+            errors[unit.name] = _shared_with_environment_error(unit, f"also runs in {environment}")
+        elif owner := declared_owner_of(names, unit.rendered.spec, deployed):
+            errors[unit.name] = _shared_with_environment_error(unit, f"is also deployed as {owner}")
+    return errors
 
 
 def sample_names(template: EnvironmentTemplate) -> list[str]:
@@ -134,60 +162,47 @@ def _with_template_name(template: EnvironmentTemplate, problems: Iterable[Diagno
     return tuple(replace(problem, message=f"{prefix}{problem.message}", environment=None) for problem in problems)
 
 
-def _lacks_claims(unit: CheckedUnit) -> bool:
-    spec = unit.rendered.spec
-    return unit.traits.declares_claims and "teardown" in spec and "claims" not in spec
-
-
-def _missing_claims_error(unit: CheckedUnit) -> Diagnostic:
+def _required_claims_error(unit: CheckedUnit) -> Diagnostic:
     message = f"Command {unit.name} has a teardown but no `claims`, and the template sets `requireClaims`."
     return Diagnostic(
         Code.PREVIEW_INVALID, message, _CLAIM_OR_DESELECT, Severity.ERROR, None, unit.name, unit.rendered.location
     )
 
 
-def _sharing_problems(
-    project: Project, unclaimed: Sequence[CheckedUnit], second_sample: Mapping[str, CheckedUnit], states: States | None
+def _teardown_problems(
+    project: Project,
+    template: EnvironmentTemplate,
+    units: Iterable[CheckedUnit],
+    second_sample: Mapping[str, CheckedUnit],
+    states: States | None,
 ) -> Iterator[Diagnostic]:
-    """Report each `unclaimed` Command whose teardown may destroy the resources of `dev` or of another preview."""
-    projects = [project]
-    deployed = []
-    if unclaimed and states:
-        # The preview's branch may predate an Environment, or have removed the unit from it.
-        projects += default_branch_projects(states.workspace)
-        # `prod` may still run an older commit. A removal checks these Commands, so the deployment must too.
-        deployed = list(deployed_commands(declared_states(states)))
+    """Report each Command without claims whose teardown may destroy the resources of `dev` or of another preview."""
+    unclaimed = [unit for unit in units if lacks_claims(unit)]
+    errors = missing_claims_errors(project, template, unclaimed, states)
+    # `nyl validate` deploys nothing, and must not stop the releases of the declared environments.
+    only_warns = states is None and not template.requires_claims
     for unit in unclaimed:
-        names = {unit.name, *unit.rendered.former_names}
-        if environment := selecting_environment(names, projects):
-            warning = _shared_with_environment_warning(unit, f"also runs in {environment}")
-            # `nyl validate` deploys nothing, and must not stop the releases of the declared environments.
-            yield _as_error(warning) if states else warning
-        elif owner := declared_owner_of(names, unit.rendered.spec, deployed):
-            yield _as_error(_shared_with_environment_warning(unit, f"is also deployed as {owner}"))
+        if error := errors.get(unit.name):
+            yield replace(error, code=Code.PREVIEW_SHARED, severity=Severity.WARNING) if only_warns else error
         elif unit.name in second_sample and _has_same_teardown(unit, second_sample[unit.name]):
             yield _shared_by_previews_warning(unit)
-
-
-def _as_error(warning: Diagnostic) -> Diagnostic:
-    return replace(warning, code=Code.PREVIEW_INVALID, severity=Severity.ERROR)
 
 
 def _has_same_teardown(one: CheckedUnit, other: CheckedUnit) -> bool:
     return teardown_inputs(one.rendered.spec) == teardown_inputs(other.rendered.spec)
 
 
-def _shared_with_environment_warning(unit: CheckedUnit, other_use: str) -> Diagnostic:
+def _shared_with_environment_error(unit: CheckedUnit, other_use: str) -> Diagnostic:
     message = (
         f"Command {unit.name} {other_use} and has no `claims`. nyl cannot tell whether a preview would overwrite and "
-        "delete that environment's resources, so it deploys no preview from this template."
+        "delete that environment's resources, so no preview may run it."
     )
     claim = f"{unit.name}/{{{{ environment.metadata.name }}}}"
     fix = (
         f"if each preview already has its own resources, add `claims: ['{claim}']` to the unit's spec; otherwise, "
         "put `$NYL_ENVIRONMENT` in their names first, or leave the unit out of the template's `unitSelector`"
     )
-    return Diagnostic(Code.PREVIEW_SHARED, message, fix, Severity.WARNING, None, unit.name, unit.rendered.location)
+    return Diagnostic(Code.PREVIEW_INVALID, message, fix, Severity.ERROR, None, unit.name, unit.rendered.location)
 
 
 def _shared_by_previews_warning(unit: CheckedUnit) -> Diagnostic:

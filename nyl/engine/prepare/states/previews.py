@@ -109,10 +109,10 @@ def hidden_states(states: States) -> dict[str, ReadState | NylError]:
     return found
 
 
-def declared_states(states: States) -> list[ReadState | NylError]:
-    """Read the states of all declared environments, including those that the checkout hides."""
+def declared_states(states: States) -> dict[str, ReadState | NylError]:
+    """Read the states of all declared environments, including the `hidden_states`. The keys are labels for messages."""
     in_checkout = states.workspace.worktree.declared.values()
-    return [*hidden_states(states).values(), *states.read_all(in_checkout).values()]
+    return hidden_states(states) | states.read_all(in_checkout)
 
 
 def deployed_commands(states: Iterable[ReadState | NylError]) -> Iterator[DesiredUnit]:

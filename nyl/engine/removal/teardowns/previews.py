@@ -21,6 +21,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import CommandLine, Sentence, preview_command
 from nyl.core.structs import replace
+from nyl.core.text import enumerated
 from nyl.engine.execution.drivers.executor import UnitExecutor
 from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.history.recorded_units import RecordedUnit
@@ -193,10 +194,12 @@ class PreviewTeardowns(Struct, frozen=True, dict=True):
             return None
         unit = recorded.unit
         message = f"Unit {unit.name} of {unit.environment} was not torn down, because {reason}."
+        unreadable = self._unreadable_environments  # Checking the new claims needs every state.
         fix = Sentence(
             "if the preview has its own resources, list them in `spec.claims` using `{{ environment.metadata.name }}`, "
             "commit, and run ",
             preview_command("down", unit.environment).with_options(source="HEAD"),
+            f" with read access to the state of {enumerated(unreadable)}" if unreadable else "",
             "; if they are shared, run ",
             # Keep the running command's --source. Otherwise, units with claims only in that commit are released too.
             self.rerun_if_incomplete.with_options(allow_incomplete=True),
@@ -231,8 +234,7 @@ class PreviewTeardowns(Struct, frozen=True, dict=True):
         names = previews.names_of(recorded)
         if owner := previews.declared_owner_of(names, candidate.resolved_spec, self._deployed_commands):
             return f"it has no `claims`, and could delete the resources of {owner}"
-        is_any_unreadable = any(isinstance(state, NylError) for state in self._declared_states)
-        if is_any_unreadable and (environment := self._selecting_environment(candidate, names)):
+        if self._unreadable_environments and (environment := self._selecting_environment(candidate, names)):
             return f"it has no `claims`, and could delete the resources of {environment}"
         return None
 
@@ -262,12 +264,16 @@ class PreviewTeardowns(Struct, frozen=True, dict=True):
         return found
 
     @cached_property
-    def _declared_states(self) -> list[ReadState | NylError]:
+    def _declared_states(self) -> Mapping[str, ReadState | NylError]:
         return declared_states(self.executor.invocation.states)
 
     @cached_property
     def _deployed_commands(self) -> list[DesiredUnit]:
-        return list(deployed_commands(self._declared_states))
+        return list(deployed_commands(self._declared_states.values()))
+
+    @property
+    def _unreadable_environments(self) -> list[str]:
+        return sorted(name for name, state in self._declared_states.items() if isinstance(state, NylError))
 
 
 def _shared_warning(recorded: DesiredUnit, problem: str) -> Diagnostic:

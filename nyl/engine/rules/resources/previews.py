@@ -2,8 +2,8 @@
 
 A Command has two steps: `command` creates resources, and `teardown` deletes them. If both `pr-7` and the declared
 environment `dev` run `createdb shop`, removing the preview must not run `dropdb shop`. A script's text does not show
-what it deletes, so only `claims` can separate the two. `declared_owner_of` finds the Commands that need them: `nyl
-preview up` refuses such a Command, and a removal does not run its teardown.
+what it deletes, so only `claims` can separate the two. `declared_owner_of` finds the Commands that need them: a
+preview does not execute such a Command, and a removal does not run its teardown.
 
 A "document" is a stored unit. Its `spec` may refer to other units' outputs, and its `resolved_spec` has their values.
 Its "teardown inputs" are the fields `teardown`, `values` and `env`. A Command's "recorded" document is normally that of
