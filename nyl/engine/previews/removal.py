@@ -202,10 +202,15 @@ class _Removal(TeardownRun):
     def _passes_to_second_run(self, name: str) -> bool:
         """Return whether the second run may release or retry a refused unit.
 
-        It may, with one exception. Suppose that --source gives a Command of `pr-7` its first claim, `db/pr-7`, which is
-        refused because dev declares the same claim. The name shows that the resource is the preview's own, so the unit
-        stays in the state, unless --allow-incomplete is given.
+        It may, with two exceptions. If prod's state cannot be read, the refusal does not show who owns the resources,
+        so the unit stays in the state for a run that can read it.
+
+        Or suppose that --source gives a Command of `pr-7` its first claim, `db/pr-7`, which is refused because dev
+        declares the same claim. The name shows that the resource is the preview's own, so the unit stays in the state,
+        unless --allow-incomplete is given.
         """
+        if self._agenda.runner.claims.has_unreadable_state():
+            return False
         if self._request.allow_incomplete or name not in self._corrected_by_source:
             return True
         return not adds_own_claim(self._corrected_by_source[name], self._agenda.ledger.document(name))

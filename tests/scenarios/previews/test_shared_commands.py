@@ -147,6 +147,51 @@ def test_an_earlier_preview_keeps_a_command_of_prod_whose_state_is_unreadable(pr
     assert (resources(project), preview_refs(project)) == (["pr-7"], [])
 
 
+def test_an_earlier_preview_is_kept_until_a_removal_can_read_the_state_of_prod(project):
+    private = project.tmp / "private.git"
+    project.git("init", "-q", "--bare", str(private))
+    deploy(declare(with_unreadable_state(project), BY_NAME))
+    away = private.rename(project.tmp / "away.git")
+    kept = down(project, exits=2)
+    with_claims, _ = fixes(kept)
+    declare(project, BY_NAME, claims=CLAIMS).commit()
+    refused = project.report(*with_claims, exits=1)
+    incomplete = project.report(*with_claims, "--allow-incomplete", exits=1)
+    for run in (kept, refused, incomplete):
+        assert "with read access to the state of prod" in run.diagnostics[0]["fix"]
+    assert refused.codes == incomplete.codes == {"NYL-RESOURCE-CLAIMED"}
+    assert resources(project) == ["dev", "pr-7"]
+    away.rename(private)
+    project.nyl(*with_claims)
+    assert (resources(project), preview_refs(project)) == (["dev"], [])
+
+
+def test_a_command_that_never_started_is_removed_without_the_state_of_prod(project):
+    declare(with_unreadable_state(project), BY_NAME, claims=CLAIMS).commit()
+    up(project, exits=3)
+    down(project)
+    assert resources(project) == preview_refs(project) == []
+
+
+def test_a_reconcile_of_a_preview_does_not_overwrite_the_bucket_of_dev(project):
+    deploy(project.unit("test", labels=PREVIEWED), up)
+    declare(project, TAGGED).commit()
+    project.reconcile()
+    run = project.report("reconcile", "-e", "pr-7", "--source", "HEAD", exits=3)
+    assert run.codes == {"NYL-PREVIEW-INVALID", "NYL-UNIT-FAILED"}
+    down(project)
+    assert ((project.tmp / "home/cloud/bucket").read_text(), preview_refs(project)) == ("dev\n", [])
+
+
+def test_a_reconcile_of_an_earlier_preview_executes_only_its_other_units(project):
+    deploy(declare(project.unit("test", labels=PREVIEWED), BY_NAME))
+    project.unit("test", script="true", labels=PREVIEWED).commit()
+    reconcile = ("reconcile", "-e", "pr-7", "--source", "HEAD")
+    assert project.report(*reconcile).verdicts("pr-7") == {"db": "current", "test": "executed"}
+    reapply = ("--unit", "db", "--reapply", "--reason", "test", "--approve", "db")
+    assert "NYL-PREVIEW-INVALID" in project.report(*reconcile, *reapply, exits=3).codes
+
+
 def test_removing_an_earlier_preview_leaves_a_bucket_that_had_another_size(project):
     deploy(declare(project, BUCKET | SIZED))
     _, if_shared = fixes(down(project, exits=2))

@@ -148,6 +148,10 @@ class ClaimGuard:
             self._owners.update(replace(request.unit, claims=request.wanted))
             return None
 
+    def has_unreadable_state(self) -> bool:
+        """Return whether another environment's state cannot be read, so that every request is refused unchecked."""
+        return any(isinstance(state, NylError) for state in self._owners.by_other_environment.values())
+
     def can_release(self, name: str) -> bool:
         """Return whether nyl may forget a preview's unit after its teardown was refused.
 

@@ -134,7 +134,7 @@ def teardown_error(
 def unreadable_error(unit: Claimant, environment: str, cause: NylError) -> NylError:
     """Reject a unit with claims while another environment's claims cannot be read."""
     message = f"Cannot check whether environment {environment} owns the resources of unit {unit}."
-    fix = Sentence(f"restore access to the state of {environment}: ", cause.diagnostic.fix)
+    fix = Sentence(f"run this command again with read access to the state of {environment}: ", cause.diagnostic.fix)
     return claim_error(unit, f"{message} {cause.diagnostic.message}", fix)
 
 

@@ -512,6 +512,11 @@ def test_a_preview_keeps_a_requested_state_that_no_other_environment_has_recorde
     assert not run.guard.can_release("db")
 
 
+def test_the_guard_says_whether_a_state_is_unreadable(commits):
+    assert Dev(commits, {"db": X}, prod=UNREACHABLE).guard.has_unreadable_state()
+    assert not Dev(commits, {"db": X}).guard.has_unreadable_state()
+
+
 def test_the_start_of_a_unit_with_unknown_claims_does_not_record_them_as_absent(commits):
     run = Dev(commits, {"db": TOFU_A}, applied("db", {"source": {"path": "a"}}))
     assert run.execute("db").reserved is None
