@@ -272,19 +272,26 @@ class SettledVersion:
     @cached_property
     def drifts(self) -> tuple[Drift, ...]:
         """The periods in which `nyl verify` had recorded drift of these receipts, oldest first."""
-        drifts: list[Drift] = []
-        for revision in self._states.observed.since(self._first_with_same_receipts()):
+        first = self._first_with_same_receipts()
+        drifts = self._kept_drift(first)
+        for revision in self._states.observed.since(first):
             is_after_end = revision.position < self._lifetime[-1].position
             if is_after_end:
                 break
             if revision.trailers.get(OPERATION) == "verify":
-                drifted_since = self._drifted_since(revision)
+                drifted_since = min(self._drifted_units(revision).values(), default=None)
                 is_open = bool(drifts) and drifts[-1].cleared is None
                 if drifted_since and not is_open:
                     drifts.append(Drift(drifted_since, cleared=None))
                 elif is_open and not drifted_since:
                     drifts[-1] = Drift(drifts[-1].found, cleared=revision.at)
         return tuple(drifts)
+
+    def _kept_drift(self, first: Revision) -> list[Drift]:
+        """Return the drift that the version has from its start, as in production. A person's hold accepts it."""
+        drifted = self._drifted_units(first)
+        found = [at for unit, at in drifted.items() if not ((document := self.desired(unit)) and document.hold)]
+        return [Drift(min(found), cleared=None)] if found else []
 
     def _first_with_same_receipts(self) -> Revision:
         """Return the observed commit at `settled.since`, the time when the environment settled with these receipts.
@@ -298,15 +305,15 @@ class SettledVersion:
             first = parent
         return first
 
-    def _drifted_since(self, revision: Revision) -> Instant | None:
-        """Return the time of the oldest drift that an observed commit has for any of the version's units."""
+    def _drifted_units(self, revision: Revision) -> dict[str, Instant]:
+        """Return the version's units that have drifted in an observed commit, with the time when that was found."""
         read = self._states.reader.read
         kind = ObservationType.DRIFT.value
-        found = (
-            read(codec.OBSERVATION, revision, revision.paths.observation(unit, kind), containing=DRIFTED.encode())
+        found = {
+            unit: read(codec.OBSERVATION, revision, revision.paths.observation(unit, kind), containing=DRIFTED.encode())
             for unit in self.record.ownership
-        )
-        return min((each.at for each in found if each and each.status == DRIFTED), default=None)
+        }
+        return {unit: each.at for unit, each in found.items() if each and each.status == DRIFTED}
 
     def soaked_until(self, now: Instant) -> Instant:
         """Return the time up to which the version is known to have run unchanged: its end, or else `now`.
