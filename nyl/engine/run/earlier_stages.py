@@ -113,7 +113,9 @@ class _Check(Struct, frozen=True, dict=True):
         if not is_late:
             return self.resumed_units(stage, store, snapshot)
         for rollback in past_rollbacks(store, snapshot, self._run, ancestry):
-            if stops_stage(rollback, self._run, ancestry) and not self._has_accepted_version(rollback, snapshot):
+            if not stops_stage(rollback, self._run, ancestry):
+                continue
+            if not self._has_accepted_version(rollback, snapshot, ancestry):
                 return [StageStop(rollback, newer_commit=position.commit)]
         return []
 
@@ -131,17 +133,20 @@ class _Check(Struct, frozen=True, dict=True):
                 continue
             # A rollback from v3 to v1 has undone v2 too.
             is_between = ancestry.is_older(self._run.commit, rollback.removed_commit)
-            has_version_between = is_between and not self._has_accepted_version(rollback, snapshot)
+            has_version_between = is_between and not self._has_accepted_version(rollback, snapshot, ancestry)
             if has_version_between or self._has_version_of(rollback.removed_commit, unit):
                 stops.append(StageStop(rollback, newer_commit=self.tip.commit))
         return stops
 
-    def _has_accepted_version(self, rollback: StageRollback, snapshot: StateSnapshot) -> bool:
-        """Return whether the run deploys the version that a unit's rollback restored, or that the stage now runs."""
+    def _has_accepted_version(self, rollback: StageRollback, snapshot: StateSnapshot, ancestry: SourceAncestry) -> bool:
+        """Return whether the run deploys the version that a unit's rollback restored, or that has replaced it."""
         if not isinstance(rollback, RolledBackUnit):
             return False
-        commits = {rollback.restored_commit, deployed_commits(snapshot).get(rollback.unit)}
-        commits.discard(rollback.removed_commit)  # The stage still runs it if the rollback has failed.
+        commits = [rollback.restored_commit]
+        # If the rollback has failed, the stage still runs one of the commits that it was to undo.
+        running = deployed_commits(snapshot).get(rollback.unit)
+        if running and ancestry.is_older(rollback.removed_commit, running):
+            commits.append(running)
         return any(self._has_version_of(commit, rollback.unit) for commit in commits if commit)
 
     def _has_version_of(self, commit: str, unit: str) -> bool:

@@ -203,6 +203,12 @@ def test_a_job_between_the_commits_of_a_units_rollback_needs_the_restored_versio
     assert bool(newer_commits("v2", staging, tip=tip(), versions=versions)) == stops
 
 
+def test_the_last_success_before_a_failed_rollback_is_not_accepted():
+    staging = [*RELEASES, deploy("v3"), ROLL_BACK_CART, RESUME]
+    versions = {"v1": "good", "v2": "first bug", "v3": "bug"}
+    assert newer_commits("v2", staging, versions=versions, staged="v2") == ["v3"]
+
+
 def test_a_rollback_that_never_started_its_unit_has_restored_no_commit():
     staging = [*RELEASES, ("reconcile", cart("v2", HOLD)), ("resume", cart("v2")), deploy("v4")]
     assert newer_commits("v2", staging, staged="v2") == ["v4"]
