@@ -60,7 +60,7 @@ def promotion_warnings(search: Search, promotion: Promotion, record: PromotionRe
     if chosen and may_be_undone and (undone_message := search.undone_message(chosen)):
         fix = Sentence("check ", command("history", source), " before you deploy this commit")
         yield warning(Code.PROMOTE_ROLLBACK, undone_message, fix)
-    if chosen and chosen.drifts and chosen.drifts[-1].cleared is None:  # the latest drift remains
+    if chosen and chosen.has_drift:
         message = f"Environment {source} drifted from the selected version at {chosen.drifts[-1].found.iso_seconds()}."
         fix = Sentence("check ", command("status", source), " before you deploy this commit")
         yield warning(Code.UNIT_DRIFTED, message, fix)

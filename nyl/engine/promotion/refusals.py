@@ -93,9 +93,7 @@ def _code_and_fix(search: Search, version: SettledVersion, choose_another: str) 
     if evidence_level is EvidenceLevel.ATTESTED and not version.declared:  # The version declares no attestations.
         fix = Sentence(f"reconcile {source} at a commit that declares attestations, or ", choose_another)
     elif source_has_moved_on:
-        waive = ", or add `--evidence published --reason TEXT` to waive pending attestations and the soak time"
-        # The workflow `nyl-promote` has no input that waives evidence.
-        fix = choose_another if is_automatic else Sentence(choose_another, Phrase(waive, in_workflow=""))
+        fix = _ended_version_fix(search, version, choose_another)
     elif missing_evidence(version, Requirements(evidence_level, soak_time=None), search.now):  # A test is pending.
         fix = Sentence(retest_fix(source, version, rejections=()), ", or ", choose_another)
     elif is_automatic and search.undone_message(version):  # dev has since reverted the version's changes.
@@ -105,6 +103,19 @@ def _code_and_fix(search: Search, version: SettledVersion, choose_another: str) 
     else:
         fix = Sentence("wait until the soak time ends, or ", choose_another)
     return Code.PROMOTE_NO_EVIDENCE, fix
+
+
+def _ended_version_fix(search: Search, version: SettledVersion, choose_another: str) -> str:
+    """Return the fix for a version whose source has changed or drifted before it had enough evidence."""
+    fix = choose_another
+    if search.request.names_version:
+        waive = ", or add `--evidence published --reason TEXT` to waive pending attestations and the soak time"
+        # The workflow `nyl-promote` has no input that waives evidence.
+        fix = Sentence(fix, Phrase(waive, in_workflow=""))
+    if version.has_drift and search.requirements.soak_time:
+        status = command("status", search.path.from_environment)
+        return Sentence("repair the drift as ", status, " explains; otherwise, ", fix)
+    return fix
 
 
 def _held_change_steps(search: Search, version: SettledVersion, units: Collection[str]) -> list[CommandLine]:

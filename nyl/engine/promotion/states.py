@@ -273,13 +273,14 @@ class SettledVersion:
     def drifts(self) -> tuple[Drift, ...]:
         """The periods in which `nyl verify` had recorded drift of these receipts, oldest first."""
         first = self._first_with_same_receipts()
-        drifts = self._kept_drift(first)
+        drifts: list[Drift] = []
         for revision in self._states.observed.since(first):
             is_after_end = revision.position < self._lifetime[-1].position
             if is_after_end:
                 break
-            if revision.trailers.get(OPERATION) == "verify":
-                drifted_since = min(self._drifted_units(revision).values(), default=None)
+            # Production keeps its drift through a release, so a version may have it from the start.
+            if revision.commit == first.commit or revision.trailers.get(OPERATION) == "verify":
+                drifted_since = self._drifted_since(revision)
                 is_open = bool(drifts) and drifts[-1].cleared is None
                 if drifted_since and not is_open:
                     drifts.append(Drift(drifted_since, cleared=None))
@@ -287,11 +288,10 @@ class SettledVersion:
                     drifts[-1] = Drift(drifts[-1].found, cleared=revision.at)
         return tuple(drifts)
 
-    def _kept_drift(self, first: Revision) -> list[Drift]:
-        """Return the drift that the version has from its start, as in production. A person's hold accepts it."""
-        drifted = self._drifted_units(first)
-        found = [at for unit, at in drifted.items() if not ((document := self.desired(unit)) and document.hold)]
-        return [Drift(min(found), cleared=None)] if found else []
+    @property
+    def has_drift(self) -> bool:
+        """Whether the latest drift has not been cleared."""
+        return bool(self.drifts) and self.drifts[-1].cleared is None
 
     def _first_with_same_receipts(self) -> Revision:
         """Return the observed commit at `settled.since`, the time when the environment settled with these receipts.
@@ -305,15 +305,15 @@ class SettledVersion:
             first = parent
         return first
 
-    def _drifted_units(self, revision: Revision) -> dict[str, Instant]:
-        """Return the version's units that have drifted in an observed commit, with the time when that was found."""
+    def _drifted_since(self, revision: Revision) -> Instant | None:
+        """Return the time of the oldest drift that an observed commit has for any of the version's units."""
         read = self._states.reader.read
         kind = ObservationType.DRIFT.value
-        found = {
-            unit: read(codec.OBSERVATION, revision, revision.paths.observation(unit, kind), containing=DRIFTED.encode())
+        found = (
+            read(codec.OBSERVATION, revision, revision.paths.observation(unit, kind), containing=DRIFTED.encode())
             for unit in self.record.ownership
-        }
-        return {unit: each.at for unit, each in found.items() if each and each.status == DRIFTED}
+        )
+        return min((each.at for each in found if each and each.status == DRIFTED), default=None)
 
     def soaked_until(self, now: Instant) -> Instant:
         """Return the time up to which the version is known to have run unchanged: its end, or else `now`.

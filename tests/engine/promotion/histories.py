@@ -143,6 +143,8 @@ class History:
         wanted = {PATHS.environment: record} | {PATHS.desired(name): each for name, each in units.items()}
         results = {PATHS.observed(name): each for name, each in executed.items()}
         self.write("reconcile", wanted, results or None, trailers={trailer.SOURCE_COMMIT: commit} | trailers)
+        for name in executed:  # A new receipt deletes the observations of the old one.
+            self.observed[-1].files.pop(PATHS.observation(name, "drift"), None)
 
     def attest(self, result: str, name: str = "qa", scope: str = ENVIRONMENT_SCOPE) -> History:
         """Record a result for the current receipts."""

@@ -2,17 +2,10 @@
 
 from datetime import timedelta
 
-from nyl.core.structs import replace
 from nyl.engine.promotion.requirements import Requirements, missing_evidence
 from nyl.project.resources import EvidenceLevel
-from nyl.state.model.documents import Hold
 from tests.engine.promotion.histories import History, hour, unit
 from tests.engine.rules.tables import table
-
-
-def release_beside_drift(**web):
-    history = History().deploy("v1").verify("drifted")
-    return history.deploy("v2", web=replace(unit(version="v1"), **web), api=unit("api"))
 
 
 @table(
@@ -21,10 +14,9 @@ def release_beside_drift(**web):
         "an undeclared failure": (History().deploy("v1").attest("fail", "other"), ""),
         "drift after the soak time": (History().deploy("v1").verify("clean", "clean", "drifted"), ""),
         "drift that lasts": (History().deploy("v1").verify("drifted"), "drift was recorded at 1970-01-01T02:00:00Z"),
-        "drift that a release keeps": (release_beside_drift(), "drift was recorded at 1970-01-01T02:00:00Z"),
-        "the earlier drift of a held unit": (
-            release_beside_drift(hold=Hold("operator", hour(2), "Keep")),
-            "the soak time of 3h ends at 1970-01-01T06:00:00Z",
+        "drift that a release keeps": (
+            History().deploy("v1").verify("drifted").deploy("v2", web=unit(version="v1"), api=unit("api")),
+            "drift was recorded at 1970-01-01T02:00:00Z",
         ),
         "drift that was cleared": (
             History().deploy("v1").verify("drifted", "clean"),
