@@ -146,8 +146,8 @@ def test_reapply_needs_no_earlier_stage_during_a_pause(world, github):
     release(world.environment().environment("staging"), "v1").nyl("init", "--github")
     good = world.initialise("dev", "staging").git("rev-parse", "HEAD")
     release(world, "v2").commit()
+    world.reconcile("-e", "dev", "-e", "staging")
     for name in ("dev", "staging"):
-        world.reconcile("-e", name)
         world.reconcile("-e", name, "--source", good)
     assert (reapply(github), live(world)) == (True, "v1"), github.log
 
