@@ -43,8 +43,8 @@ def test_the_change_that_stops_reading_a_password_masks_it(world: World) -> None
     # Without the `terraform_remote_state` block, only the receipt identifies the password.
     world.write("app/main.tf", backend("app")).commit()
 
-    for command in ("plan", "reconcile"):
-        done = world.report(command, "-e", "dev")
+    for command in (["plan"], ["reconcile", "--yes"]):
+        done = world.report(*command, "-e", "dev")
         printed = done.stdout + done.stderr
         assert "db.internal ***" in printed
         assert PASSWORD not in printed

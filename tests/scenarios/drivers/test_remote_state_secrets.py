@@ -73,7 +73,8 @@ def write_reader(request, world):
 def printed(world, command, *options, exits=0, environment="dev"):
     """Run a command, and return its log and reports, which must not have a password."""
     markdown = world.tmp / "report.md"
-    done = world.report(command, "-e", environment, *options, f"--report=markdown:{markdown}", exits=exits)
+    consent = ["--yes"] if command == "reconcile" else []
+    done = world.report(command, "-e", environment, *options, *consent, f"--report=markdown:{markdown}", exits=exits)
     text = done.stdout + done.stderr + markdown.read_text()
     assert "canary" not in text
     return text

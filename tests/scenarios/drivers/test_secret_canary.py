@@ -106,9 +106,10 @@ def test_no_field_of_an_outcome_reveals_a_secret(tmp_path: Path) -> None:
         world.write(f"units/u{number}.yaml", resource(GROUP, "Gadget", f"u{number}", spec))
     world.initialise()
     logs = f"--unit-log-dir={tmp_path / 'logs'}"
-    printed = [_run(world, *words) for words in (["plan"], ["reconcile", logs], ["reconcile"], ["verify"], ["status"])]
+    reconcile = ["reconcile", "--yes"]
+    printed = [_run(world, *words) for words in (["plan"], [*reconcile, logs], reconcile, ["verify"], ["status"])]
     world.remove("units").commit()
-    printed += [_run(world, *words) for words in (["plan"], ["reconcile", "--allow-teardown"], ["status"])]
+    printed += [_run(world, *words) for words in (["plan"], [*reconcile, "--allow-teardown"], ["status"])]
     assert all("***" in text for text in printed)
     assert not [text for text in (*map(str.encode, printed), *written(tmp_path)) if b"quartz" in text]
 
