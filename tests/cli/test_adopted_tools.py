@@ -4,14 +4,15 @@ import pytest
 
 from nyl.action.setup.local_tools import local_versions
 from nyl.action.setup.workflows import missing_tool_warnings
-from nyl.project.scaffold.installed_tools import SETUP_ACTION, VERSION_INPUTS
+from nyl.project.scaffold.installed_tools import SETUP_ACTION
 from nyl.project.scaffold.setup_steps import setup_action
-from nyl.project.scaffold.tool_versions import TESTED_VERSIONS
+from nyl.project.scaffold.tool_versions import FALLBACK_VERSIONS
 from tests.cli.test_discover import root
-from tests.cli.test_setup_versions import TESTED, constrain, declare, install, installed
+from tests.cli.test_setup_versions import FALLBACK, constrain, declare, install, installed
 from tests.engine.projects import workspace
 from tests.support.tools import terraform, tofu, tool
 from tests.support.worlds.world import World
+from tests.units.terraform.modules import terraform_version
 
 INIT = ("init", "--github", "--action", "acme/nyl@v1")
 MALFORMED = [
@@ -46,7 +47,7 @@ def put_on_path(world: World, program: str, version_line: str) -> None:
     [
         (">= 1.5", "", "1.10.2"),
         ("< 1.10", "", ">=1.9.0 <1.10.0"),
-        (">= 1.11", "", TESTED),
+        (">= 1.11", "", FALLBACK),
         (">= 1.5", "1.6.6", "1.6.6"),
     ],
 )
@@ -57,7 +58,7 @@ def test_without_a_version_file_the_newest_accepted_pin_is_installed(
     assert install(world) == [expected]
 
 
-@pytest.mark.parametrize(("pinned", "expected"), [("1.0.3", "1.0.3"), ("0.67.0", TESTED_VERSIONS["Terragrunt"])])
+@pytest.mark.parametrize(("pinned", "expected"), [("1.0.3", "1.0.3"), ("0.67.0", FALLBACK_VERSIONS["Terragrunt"])])
 def test_a_pinned_terragrunt_is_installed_if_nyl_supports_it(world: World, pinned: str, expected: str) -> None:
     workflow = f"jobs: {{a: {{steps: [{{uses: gruntwork-io/terragrunt-action@v3, with: {{tg_version: {pinned}}}}}]}}}}"
     install(declare(world, "app", terragrunt=True).write(".github/workflows/ci.yml", workflow))
@@ -73,23 +74,23 @@ def test_a_pinned_opentofu_1_12_needs_no_step_for_terraforms_required_version(wo
 @pytest.mark.parametrize(
     ("local", "pinned", "expected"),
     [
-        ("1.16.2", "latest", ">=1.16.0 <1.17.0"),
-        ("1.16.2", "1.9.8", "1.9.8"),
-        ("1.17.0", "latest", TESTED),
-        ("1.15.9", "latest", TESTED),
-        ("1.9.8", "latest", TESTED),
+        ("1.18.2", "latest", ">=1.18.0 <1.19.0"),
+        ("1.18.2", "1.9.8", "1.9.8"),
+        ("1.19.0", "latest", FALLBACK),
+        ("1.17.9", "latest", FALLBACK),
+        ("1.9.8", "latest", FALLBACK),
     ],
 )
 def test_without_a_pin_a_newer_local_series_is_installed_if_it_is_accepted(
     world: World, local: str, pinned: str, expected: str
 ) -> None:
-    project = workspace(pin(constrain(world.environment(), "app", "< 1.17"), pinned)).worktree
+    project = workspace(pin(constrain(world.environment(), "app", "< 1.19"), pinned)).worktree
     world.write(SETUP_ACTION, setup_action(project, [world.root], local_versions={"Terraform": local}))
     assert installed(world) == [expected]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("local", "expected"), [("v1.1.3", "1.1.3"), ("latest", TESTED_VERSIONS["Terragrunt"])])
+@pytest.mark.parametrize(("local", "expected"), [("v1.3.3", "1.3.3"), ("latest", FALLBACK_VERSIONS["Terragrunt"])])
 def test_without_a_pin_a_terragrunt_of_a_newer_series_is_installed(world: World, local: str, expected: str) -> None:
     put_on_path(declare(world.environment(), "app", terragrunt=True), "terragrunt", f"terragrunt version {local}")
     assert f"Terragrunt {expected} " in world.nyl(*INIT).stdout
@@ -99,7 +100,9 @@ def test_without_a_pin_a_terragrunt_of_a_newer_series_is_installed(world: World,
 def test_the_real_tools_report_their_versions(world: World) -> None:
     declare(declare(world.environment(), "a"), "b", kind="OpenTofu")
     world.environ["PATH"] = ":".join(str(path.parent) for path in (terraform(), tofu(), tool("git")))
-    assert local_versions(workspace(world)) == {"Helm": "", **{kind: TESTED_VERSIONS[kind] for kind in VERSION_INPUTS}}
+    programs = {"Terraform": terraform(), "OpenTofu": tofu()}
+    expected = {kind: terraform_version(program) for kind, program in programs.items()}
+    assert local_versions(workspace(world)) == {"Helm": "", **expected}
 
 
 @pytest.mark.slow
@@ -111,14 +114,14 @@ def test_a_prerelease_or_another_program_has_no_local_version(world: World, line
 
 @pytest.mark.slow
 def test_only_init_asks_for_the_local_version(world: World) -> None:
-    put_on_path(declare(world.environment(), "app", kind="OpenTofu"), "tofu", "OpenTofu v1.12.6")
+    put_on_path(declare(world.environment(), "app", kind="OpenTofu"), "tofu", "OpenTofu v1.14.6")
     world.nyl(*INIT)
-    put_on_path(world, "tofu", "OpenTofu v1.13.0")
+    put_on_path(world, "tofu", "OpenTofu v1.15.0")
     world.nyl("update", "github", "--check")
-    assert installed(world) == [">=1.12.0 <1.13.0"]
+    assert installed(world) == [">=1.14.0 <1.15.0"]
 
     world.remove(SETUP_ACTION).nyl("update", "github")
-    assert installed(world) == [">=1.11.5 <1.12.0"]
+    assert installed(world) == [">=1.13.14 <1.14.0"]
 
 
 @pytest.mark.slow
