@@ -1,0 +1,161 @@
+"""Find the *origin* of deployed units: the commit that introduced the version that each one runs.
+
+    origins = find_origins(workspace, snapshots, {("prod", "api"): Deployment("prod", document, ["/env/values/IMAGE"])})
+    origins.found["prod", "api"].title    # "api: paging", although prod deployed it from "Fix a typo in the README"
+
+The origin is the last commit, at most 50 before the deployed one, that changed the unit or the *builder* of one of its
+release values, such as its image. `last_changes.py` says what counts as a change. The deployed commit is the origin if
+none of those commits changed the unit, or if any file may matter, as for a unit with a fingerprint.
+"""
+
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
+
+from msgspec import Struct
+
+from nyl.core import pointers
+from nyl.engine.model.references import is_reference
+from nyl.engine.prepare.history.last_changes import LastChange, Search, last_changes
+from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.rules.resources.attempts import last_success
+from nyl.git.origins import History, Order
+from nyl.git.worktree.snapshots import worktree_commit_of
+from nyl.state.model.documents import DesiredUnit
+from nyl.state.model.former_names import environment_names
+from nyl.state.model.snapshot import StateSnapshot
+
+
+class Deployment(Struct, frozen=True):
+    """A unit's recorded document in one environment."""
+
+    environment: str
+    document: DesiredUnit
+    release_fields: Collection[str]
+    """The JSON pointers of the spec's release values. The units that produce them count as builders."""
+
+
+class Origin(Struct, frozen=True):
+    """The commit that introduced a version. A newer origin has a greater `order`."""
+
+    commit: str
+    title: str
+    order: Order
+
+
+class Origins[KeyT](Struct, frozen=True):
+    """The origins of some deployments."""
+
+    found: Mapping[KeyT, Origin]
+    """Omits a deployment if the history that it needs is unavailable, or if it ran with --worktree."""
+    is_complete: bool
+    """False if some history is unavailable."""
+    history: History
+    """`history.contains(tip, commit)` says whether an environment's commit includes a deployed commit."""
+
+
+def find_origins[KeyT](
+    workspace: Workspace, snapshots: Mapping[str, StateSnapshot], deployments: Mapping[KeyT, Deployment]
+) -> Origins[KeyT]:
+    """Find origins under the caller's keys. `snapshots` has the states of the environments, including the builders'."""
+    planner = _Planner(workspace, snapshots)
+    committed = {key: each for key, each in deployments.items() if not _is_from_worktree(each.document)}
+    steps = {key: list(planner.steps(each)) for key, each in committed.items()}
+    records = (snapshot.environment_record for snapshot in snapshots.values())
+    uncommitted = {each.document.source_commit for key, each in deployments.items() if key not in committed}
+    tips = {record.source_commit for record in records if record} - uncommitted
+    history = History(SourceRemote(workspace).refs, tips, {step.commit for each in steps.values() for step in each})
+    results = last_changes(workspace, history, planner.searches)
+    found = {}
+    for key, deployment in committed.items():
+        changes = [results.get(step.search) if step.search else LastChange(step.commit, True) for step in steps[key]]
+        known = [change for change in changes if change and change.commit in history]
+        if len(known) == len(changes):
+            newest = max(known, key=lambda change: (history.order(change.commit), change.is_found))
+            commit = newest.commit if newest.is_found else deployment.document.source_commit
+            found[key] = Origin(commit, history.node(commit).title, history.order(commit))
+    return Origins(found, len(found) == len(committed) and all(tip in history for tip in tips), history)
+
+
+class _Step(Struct, frozen=True):
+    """A commit, and the key of the search that starts there. Without a search, the commit itself counts as a change."""
+
+    commit: str
+    search: str | None = None
+
+
+class _Planner:
+    """Collects the `searches` for deployments and their builders."""
+
+    def __init__(self, workspace: Workspace, snapshots: Mapping[str, StateSnapshot]) -> None:
+        self.searches: dict[str, Search] = {}
+        self._workspace = workspace
+        self._snapshots = snapshots
+        self._names = {
+            name: (name, *sorted(set(environment_names(each.record)) - {name})) for name, each in snapshots.items()
+        }
+        self._renders_files: dict[tuple[str, str], bool] = {}
+
+    def steps(self, deployment: Deployment) -> Iterator[_Step]:
+        document = deployment.document
+        yield self._step(deployment.environment, document, document.source_commit)
+        for field in deployment.release_fields:
+            if source := document.provenance.get(field):
+                environment = source.environment or deployment.environment
+                yield self._builder_step(environment, source.unit, source.execution_key, document.source_commit)
+            else:
+                with suppress(KeyError):
+                    yield from self._promoted_steps(deployment, field)
+
+    def _promoted_steps(self, deployment: Deployment, field: str) -> Iterator[_Step]:
+        """Raises KeyError if the field has no promoted value."""
+        document = deployment.document
+        written = pointers.get(document.spec, field)
+        if not is_reference(written):
+            return
+        reference = written["fromPromotion"]
+        environment = self._workspace.worktree.environments[deployment.environment]
+        for record in self._snapshots[deployment.environment].promotions.values():
+            if reference.get("path", record.path) != record.path or reference["value"] not in record.values:
+                continue
+            value = record.values[reference["value"]]
+            builder = (record.state.environment, value.unit.name)
+            if value.value == pointers.get(document.resolved_spec, field):
+                yield self._builder_step(*builder, value.execution_key, record.source_commit)
+            elif (
+                environment.source.promotion_path == record.path
+            ):  # An earlier promotion brought both value and commit.
+                yield self._builder_step(*builder, None, document.source_commit)
+            else:
+                yield _Step(document.source_commit)
+
+    def _builder_step(self, environment: str, unit: str, execution_key: str | None, latest: str) -> _Step:
+        """Start at the commit of the build with this key. If the builder has run again since, start at `latest`."""
+        snapshot = self._snapshots.get(environment)
+        if snapshot is None or unit not in snapshot.desired:
+            return _Step(latest)
+        document = last_success(snapshot.desired[unit], snapshot.observed.get(unit)) or snapshot.desired[unit]
+        is_that_build = document.execution_key == execution_key and not _is_from_worktree(document)
+        return self._step(environment, document, document.source_commit if is_that_build else latest)
+
+    def _step(self, environment: str, document: DesiredUnit, commit: str) -> _Step:
+        if self._may_read_any_file(document):
+            return _Step(commit)
+        observed = self._snapshots[environment].observed.get(document.unit.name)
+        reads = observed.receipt.reads if observed and observed.receipt else {}
+        search = Search(commit, self._names[environment], document, reads)
+        key = search.key
+        self.searches[key] = search
+        return _Step(commit, key)
+
+    def _may_read_any_file(self, document: DesiredUnit) -> bool:
+        kind = (document.unit.api_version, document.unit.kind)
+        if kind not in self._renders_files:
+            # With this hook a driver computes further inputs, as KubernetesPublication does by rendering its charts.
+            self._renders_files[kind] = hasattr(self._workspace.recorded_driver(document.unit), "complete")
+        return self._renders_files[kind] or document.inputs.fingerprint is not None
+
+
+def _is_from_worktree(document: DesiredUnit) -> bool:
+    revision = document.source_revision
+    return revision != document.source_commit and worktree_commit_of(revision) is not None
