@@ -1,6 +1,7 @@
-"""Select the runner's variables that describe the machine. They reach every unit, and are in no execution key."""
+"""Select the runner's variables that describe the machine. They need no request, and are in no execution key."""
 
 from collections.abc import Collection, Iterator, Mapping
+from pathlib import Path
 from typing import Any
 from urllib.parse import unquote
 
@@ -15,6 +16,15 @@ _CERTIFICATES = (
     *("NODE_EXTRA_CA_CERTS", "GIT_SSL_CAINFO", "GIT_SSL_CAPATH", "AWS_CA_BUNDLE", "CLOUDSDK_CORE_CUSTOM_CA_CERTS_FILE"),
 )
 _LOCALE = ("LC_ALL", "LC_COLLATE", "LC_CTYPE", "LC_MESSAGES", "LC_MONETARY", "LC_NUMERIC", "LC_TIME", "LANGUAGE")
+_CLI_CONFIG_FILES = ("TF_CLI_CONFIG_FILE", "TERRAFORM_CONFIG")
+"""Both select the CLI configuration of Terraform and OpenTofu. The first takes precedence."""
+_TERRAFORM_SETTINGS = (
+    *("XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_DATA_DIRS"),  # These locate `tofurc` and the implied provider mirrors.
+    *("TF_REGISTRY_CLIENT_TIMEOUT", "TF_REGISTRY_DISCOVERY_RETRY", "TF_PROVIDER_DOWNLOAD_RETRY"),
+    *("OPENTOFU_ENFORCE_GPG_VALIDATION", "OPENTOFU_ENFORCE_GPG_EXPIRATION"),
+    *("TF_STATE_PERSIST_INTERVAL", "TF_APPEND_USER_AGENT", "OPENTOFU_USER_AGENT", "TG_NO_CAS", "TG_CAS_CLONE_DEPTH"),
+)
+"""TF_LOG is omitted, because debug logs contain secrets. So are the caches' locations, which nyl chooses itself."""
 
 
 def machine_variables(spec: Mapping[str, Any], listed: Collection[str], *, with_locale: bool = True) -> list[str]:
@@ -28,6 +38,23 @@ def machine_variables(spec: Mapping[str, Any], listed: Collection[str], *, with_
     if with_locale and own.isdisjoint(("LANG", *_LOCALE)):
         names += _LOCALE
     return [name for name in names if name.upper() not in own]
+
+
+def terraform_settings(spec: Mapping[str, Any]) -> list[str]:
+    """Return the names of the variables that configure the machine's Terraform, OpenTofu and Terragrunt."""
+    own = _own_names(spec)
+    files = _CLI_CONFIG_FILES if own.isdisjoint(_CLI_CONFIG_FILES) else ()
+    return [name for name in (*files, *_TERRAFORM_SETTINGS) if name not in own]
+
+
+def with_absolute_cli_config(environ: Mapping[str, str], cwd: Path) -> Mapping[str, str]:
+    """Resolve a relative `TF_CLI_CONFIG_FILE` in the directory in which nyl was started, because units run elsewhere.
+
+    If the file is not there, the path is kept, because it may be meant for the module's directory.
+    """
+    paths = {name: cwd.absolute() / environ[name] for name in _CLI_CONFIG_FILES if environ.get(name)}
+    found = {name: str(path) for name, path in paths.items() if path.is_file()}
+    return {**environ, **found} if found else environ
 
 
 def proxy_credentials(variables: Mapping[str, str]) -> Iterator[str]:

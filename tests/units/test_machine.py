@@ -12,7 +12,7 @@ from nyl.core.process.shims import with_trusted_paths
 from nyl.project.config import NEW_PROJECT, load_config
 from nyl.project.runner_settings import PROXIES
 from nyl.units.admission import admit_unit
-from nyl.units.machine import machine_variables, proxy_warning
+from nyl.units.machine import machine_variables, proxy_warning, terraform_settings, with_absolute_cli_config
 from nyl.units.targets import target_variables
 
 RUNNER = dict.fromkeys(("SSL_CERT_FILE", "LC_ALL", "HTTPS_PROXY", "https_proxy", "NO_PROXY", "GIT_SSL_KEY"), "runner")
@@ -31,6 +31,17 @@ def test_machine_variables_reach_a_unit_unless_it_has_its_own(listed, values, ex
     spec = {"env": {"values": values}}
     variables = admit_unit(spec, RUNNER, None, always_passed=machine_variables(spec, listed)).variables
     assert {name for name, value in variables.items() if value == "runner"} == expected
+
+
+def test_a_units_own_cli_configuration_replaces_the_runners():
+    assert {"TF_CLI_CONFIG_FILE", "TERRAFORM_CONFIG"} <= set(terraform_settings({}))
+    assert "TF_CLI_CONFIG_FILE" not in terraform_settings({"env": {"values": {"TERRAFORM_CONFIG": "own.tfrc"}}})
+
+
+def test_a_relative_cli_configuration_becomes_absolute_only_if_the_file_exists(tmp_path):
+    (tmp_path / "ci.tfrc").touch()
+    environ = {"TF_CLI_CONFIG_FILE": "ci.tfrc", "TERRAFORM_CONFIG": "in-module.tfrc"}
+    assert with_absolute_cli_config(environ, tmp_path) == environ | {"TF_CLI_CONFIG_FILE": f"{tmp_path}/ci.tfrc"}
 
 
 @pytest.mark.parametrize("proxy", ["http://alice:p%40ss@proxy:3128", "alice:p%40ss@proxy:3128"])

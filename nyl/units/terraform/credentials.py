@@ -16,7 +16,7 @@ _REGISTRY = "a private registry"
 _ENCRYPTION = "state encryption"
 _VARIABLES_BY_SERVICES = {
     (_SSH,): ("SSH_AUTH_SOCK", "GIT_SSH", "GIT_SSH_COMMAND"),
-    (_REGISTRY,): ("TF_TOKEN_*", "TF_CLI_CONFIG_FILE"),
+    (_REGISTRY,): ("TF_TOKEN_*",),
     (_ENCRYPTION,): ("TF_ENCRYPTION",),
     ("aws", "awscc", "s3"): ("AWS_*",),
     ("google", "google-beta", "gcs"): ("GOOGLE_*", "CLOUDSDK_*"),

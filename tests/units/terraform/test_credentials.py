@@ -6,7 +6,7 @@ from nyl.units.terraform.analysis.configuration import parse_module
 from nyl.units.terraform.credentials import credential_variables, services, unauthenticated_providers
 
 SSH = ["GIT_SSH", "GIT_SSH_COMMAND", "SSH_AUTH_SOCK"]
-REGISTRY = ["TF_CLI_CONFIG_FILE", "TF_TOKEN_*"]
+REGISTRY = ["TF_TOKEN_*"]
 
 
 def required(name: str, source: str) -> str:

@@ -33,7 +33,7 @@ from nyl.units.admission import Admitted, admit_unit
 from nyl.units.context import UnitContext
 from nyl.units.driver import ReceiptFacts
 from nyl.units.log_files import UnitLogs
-from nyl.units.machine import machine_variables
+from nyl.units.machine import machine_variables, terraform_settings
 from nyl.units.outcomes import (
     Failed,
     FailureCategory,
@@ -58,12 +58,16 @@ class DriverContexts(Struct, frozen=True):
         targets: TargetVariables,
         driver_secrets: Sequence[str] = (),
         recorded_receipt: ReceiptFacts | None = None,
+        *,
+        runs_terraform: bool,
     ) -> Admitted:
         """Select a unit's variables and secrets. `recorded_receipt` admits secrets by the rules of its last success."""
         workspace = self.invocation.workspace
         # Take `runner.variables` from the working tree's nyl.toml, which describes this machine. The commit of a
         # teardown or a rollback may predate that setting.
         unrequested = (*machine_variables(spec, workspace.config.runner_variables), *targets.passed)
+        if runs_terraform:
+            unrequested += tuple(terraform_settings(spec))
         return admit_unit(
             spec, workspace.environ, self.secrets, driver_secrets, recorded_receipt, always_passed=unrequested
         )
@@ -95,7 +99,7 @@ class DriverContexts(Struct, frozen=True):
     def for_exclude_block(self, unit: str, spec: Mapping[str, Any], checkouts: UnitCheckouts) -> Iterator[UnitContext]:
         """Prepare a slot in which Terragrunt evaluates an `exclude` block silently. Raises NylError or OSError."""
         targets = targets_of(self.invocation.workspace, self.environment, spec)
-        admitted = self.admit(spec, targets)
+        admitted = self.admit(spec, targets, runs_terraform=True)
         with self.slots.slot() as slot, private_folder() as temporary:
             paths = slot.prepare(checkouts)
             context = self._new_context(unit, paths, temporary, admitted, lambda _: None)

@@ -274,7 +274,9 @@ class UnitExecutor(Struct, frozen=True):
         spec = spec or unit.rendered.spec
         driver_secrets = secret_keys(unit.driver, unit.rendered.spec)
         targets = targets_of(workspace, self.environment, spec)
-        admitted = self._contexts.admit(spec, targets, driver_secrets, receipt if is_recorded else None)
+        recorded = receipt if is_recorded else None
+        runs_terraform = unit.traits.has_terraform_plan
+        admitted = self._contexts.admit(spec, targets, driver_secrets, recorded, runs_terraform=runs_terraform)
         if missing := admitted.failure():
             return replace(missing, started=False)
         with ExitStack() as stack:

@@ -42,6 +42,7 @@ from nyl.project.loading.discovery import Discovery, Project
 from nyl.project.resources import Environment
 from nyl.project.secrets import SecretsProvider
 from nyl.project.units import RenderedUnit
+from nyl.units.machine import with_absolute_cli_config
 from nyl.units.registry import DriverRegistry
 lazy from nyl.engine.prepare.repository.state_commits import reject_state_commit
 lazy from nyl.engine.rules.resources.claims import Declarations
@@ -151,7 +152,7 @@ class Workspace:
                 relative = PurePosixPath(folder.relative_to(root.resolve()))
                 project_folder = "" if str(relative) == "." else str(relative)
                 place = _Place(root, project_folder, is_local, cancellation=token)
-                return cls(repository, place, environ, clock, listener)
+                return cls(repository, place, with_absolute_cli_config(environ, cwd), clock, listener)
             if folder == root.resolve():
                 break
         upward = "" if cwd == root else f" or in any parent directory up to {root}"
