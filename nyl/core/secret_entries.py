@@ -1,0 +1,39 @@
+"""Find the entries in a secret that is a whole file, such as `.env`, `.tfvars`, INI or YAML.
+
+nyl does not know which program reads the file, and programs disagree. For `PASSWORD=a#b c`, a shell reads `a#b`,
+Docker reads `a#b c`, and Node.js reads `a`. `entry_readings` therefore yields each of them.
+"""
+
+import re
+from collections.abc import Iterator
+lazy import shlex
+
+_NAME = re.compile(r"""(?<![\w.-])([\w.-]++)(?:"?[ \t]*=[ \t]*|:[ \t]+)""")
+"""Matches `NAME=`, `"name" = ` and `name: `, also within a line, as in `db = { password = "..." }`."""
+_QUOTED = re.compile(r"""(["'`])((?:\\.|(?!\1)[^\\])*+)\1""", re.DOTALL)
+_SHELL_WORD = re.compile(r"""(?:'[^']*'|"(?:\\.|[^"\\])*+"|\\.|[^\s;'"\\])++""")
+_REST_OF_LINE = re.compile(r"[^\r\n]*")
+_VALUE_ENDS = (" #", "\t#", "#", ";", ",")
+"""The start of a comment, or of the next entry in a connection string or a list."""
+_ESCAPE = re.compile(r"\\(.)|([$%])\2(?=\{)")
+"""A backslash's escape sequence, or HCL's `$${` and `%%{`."""
+_CONTROL_CHARACTERS = {"n": "\n", "r": "\r", "t": "\t"}
+
+
+def entry_names(text: str) -> Iterator[tuple[str, int]]:
+    """Yield each entry's name, with `_` between its words, and the position at which its value starts."""
+    for entry in _NAME.finditer(text):
+        yield re.sub("[.-]", "_", entry[1]), entry.end()
+
+
+def entry_readings(text: str, start: int) -> Iterator[str]:
+    """Yield the values that programs may read at a position."""
+    if word := _SHELL_WORD.match(text, start):
+        yield from shlex.split(word[0])
+    if quoted := _QUOTED.match(text, start):
+        yield quoted[2]
+        yield _ESCAPE.sub(lambda escape: escape[2] or _CONTROL_CHARACTERS.get(escape[1], escape[1]), quoted[2])
+    elif rest := _REST_OF_LINE.match(text, start):
+        line = rest[0].lstrip("\"'`")  # The closing quote may be on a line that the text lacks.
+        yield line
+        yield from {line.partition(end)[0] for end in _VALUE_ENDS}
