@@ -316,9 +316,16 @@ def test_a_teardown_that_waits_is_not_a_repair() -> None:
         ("Terraform", "import -help", "import -help"),
         ("Terraform", "state rm random_id.key", "state rm random_id.key"),
         ("Gadget", "import rows.csv", "import rows.csv"),
+        ("OpenTofu", "plan -var pin=4711 -var=a-b=c=d", "plan -var pin=<value> -var=a-b=<value>"),
+        ("OpenTofu", "plan --var=pin=4711 -var-file=a.tfvars", "plan --var=pin=<value> -var-file=a.tfvars"),
+        ("Terraform", "init -backend-config=password=4711", "init -backend-config=password=<value>"),
+        ("Terraform", "init -backend-config password=4711", "init -backend-config password=<value>"),
+        ("Terraform", "init -backend-config=dev.hcl", "init -backend-config=dev.hcl"),
+        ("Terraform", 'apply -replace=a.b["c=d"] -lock=false', 'apply -replace=a.b["c=d"] -lock=false'),
+        ("Terraform", 'state rm a.b["c=d"]', 'state rm a.b["c=d"]'),
     ],
 )
-def test_a_repair_is_stored_without_the_id_of_an_import(kind, arguments, stored):
+def test_a_repair_is_stored_without_values_and_ids(kind, arguments, stored):
     assert " ".join(stored_command(presumed_traits(kind), tuple(arguments.split()))) == stored
 
 
@@ -329,3 +336,8 @@ def test_an_import_that_is_quoted_as_one_argument_is_stored_without_its_id():
         "<id>",
     )
     assert stored_command(presumed_traits("OpenTofu"), ("state list",)) == ("state list",)
+
+
+@pytest.mark.parametrize("start", ["plan -var pin=", "plan -var 'pin=", 'plan -var="pin =', "pin="])
+def test_a_value_with_spaces_or_lines_is_hidden_to_the_end_of_its_argument(start):
+    assert stored_command(presumed_traits("OpenTofu"), (f"{start}47 11\n42",)) == (f"{start}<value>",)
