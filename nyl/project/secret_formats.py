@@ -9,7 +9,7 @@
 
 import io
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 lazy from dotenv.parser import parse_stream
@@ -33,11 +33,31 @@ _ESCAPES = {'"': {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\"}, "'": {
 """The escape sequences inside each kind of quotes."""
 
 
+type Entries = Mapping[str, str | float | list[Any]]
+"""The values by key. Only strings are usable as secrets: a float may not convert back to the text that was written."""
+
+
 def secret_values(data: bytes, what: str) -> dict[str, str]:
+    """Return the usable values among the `secret_entries`."""
+    return {key: value for key, value in secret_entries(data, what).items() if isinstance(value, str)}
+
+
+def requested_values(entries: Entries, keys: Iterable[str]) -> dict[str, str]:
+    """Return the values of the keys that exist. Raises NYL-SECRET-UNAVAILABLE if one is not usable."""
+    values = {}
+    for key in filter(entries.__contains__, keys):
+        value = entries[key]
+        if not isinstance(value, str):
+            kind = "a list" if isinstance(value, list) else "a floating-point number"
+            raise unavailable(f"the value of {key} is read as {kind}", "enter the original value again, in quotes")
+        values[key] = value
+    return values
+
+
+def secret_entries(data: bytes, what: str) -> Entries:
     """Parse secrets from .env, YAML or JSON. `what` describes the source in errors. Raises NYL-SECRET-UNAVAILABLE.
 
-    Integers and booleans become strings. Nulls and lists are skipped, and so are floats, because a parsed float may not
-    convert back to the text in the file.
+    Integers and booleans become strings, and nulls are skipped.
     """
     if text_problem(data) is not None:
         raise unavailable(f"{what} is not UTF-8 text", "save it as UTF-8")
@@ -92,7 +112,7 @@ def unavailable(sentence: str, fix: str) -> NylError:
     return NylError(Code.SECRET_UNAVAILABLE, f"{UNREADABLE_SECRETS}: {sentence}.", fix)
 
 
-def _flatten(value: Mapping[str, Any], prefix: str) -> Iterator[tuple[str, str]]:
+def _flatten(value: Mapping[str, Any], prefix: str) -> Iterator[tuple[str, str | float | list[Any]]]:
     for key, item in value.items():
         name = prefix + key
         if isinstance(item, dict):
@@ -101,3 +121,5 @@ def _flatten(value: Mapping[str, Any], prefix: str) -> Iterator[tuple[str, str]]
             yield name, "true" if item else "false"
         elif isinstance(item, str | int):
             yield name, str(item)
+        elif item is not None:
+            yield name, item

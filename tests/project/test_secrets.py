@@ -106,6 +106,20 @@ def test_invalid_output_of_a_command_names_the_command(tmp_path):
     assert "Cannot read secrets: the output of pass must be a single mapping" in refusal(found)
 
 
+@pytest.mark.parametrize(("value", "kind"), [(b"4711.5", "a floating-point number"), (b"[4711]", "a list")])
+def test_a_value_that_is_not_text_fails_only_its_readers_and_advises_quotes(tmp_path, value, kind):
+    (tmp_path / "enc.yaml").write_text("a: ENC[x]\n")
+    config = SecretsConfig(SecretsProviderKind.SOPS, "enc.yaml")
+    found = provider(tmp_path, config, lambda *_: b'{"a": %s, "b": "x"}' % value)
+
+    with pytest.raises(NylError, match=f"the value of a is read as {kind}") as caught:
+        found.get(["a"])
+
+    assert "in quotes" in caught.value.diagnostic.fix
+    assert "4711" not in caught.value.diagnostic.message
+    assert found.get(["b"]) == {"b": "x"}
+
+
 def test_sops_decrypts_the_file(tmp_path: Path) -> None:
     (tmp_path / "enc.yaml").write_text("a: ENC[x]\n")
 
