@@ -1,0 +1,145 @@
+"""Decide which environments run the same version of a unit.
+
+Environments render a unit differently and deploy it from different commits, so their keys and commits often differ.
+Two deployments are equal if they agree in the release values, images and files that both have, and one of these holds:
+
+* They have the same *origin*, the last commit that changed the unit.
+* Both were up to date at one commit.
+* Their specs and files are equal, as after a revert.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
+from typing import Protocol
+
+from msgspec import Struct
+
+from nyl.engine.rules.versions.cells import Cell
+from nyl.engine.rules.versions.release_values import comparable, image_name, short_value
+from nyl.state.model.documents import DesiredUnit
+
+
+class SourceHistory(Protocol):
+    """The commits behind the deployed ones."""
+
+    def contains(self, tip: str, commit: str) -> bool:
+        """Return whether `commit` is known to be `tip` or one of its ancestors."""
+
+
+class Deployed(Struct, frozen=True, eq=False):
+    """A unit's last success in one environment."""
+
+    cell: Cell
+    document: DesiredUnit
+    stage: int
+    origin: str
+    """The commit that introduced the version, or the deployed one if that is unknown."""
+    title: str
+    order: tuple[int, int] | None
+    """Greater for a newer origin. None if the origin is unknown."""
+    values: Mapping[str, str]
+    """The release values by pointer. They are not masked."""
+    releases: Mapping[str, tuple[str, ...]] | None
+    """For a Kubernetes tree, each Release's images, or None if they are unknown. They are not masked either."""
+
+    @property
+    def environment(self) -> str:
+        """The environment's name."""
+        return self.cell.snapshot.environment
+
+
+type Group = Sequence[Deployed]
+"""The deployments of one version."""
+
+
+def group_versions(deployments: Sequence[Deployed], history: SourceHistory) -> list[Group]:
+    """Group the equal deployments, in the order of their first environments."""
+    groups: list[list[Deployed]] = []
+    for deployed in deployments:
+        joined = None
+        for group in list(groups):
+            if not any(_is_equal(deployed, other, history) for other in group):
+                continue
+            # Equality is not transitive: a stage without a tag equals both the stage with 1.0 and the one with 1.1.
+            if not all(_agree(one, other) for one in joined or [deployed] for other in group):
+                continue
+            if joined is None:
+                joined = group
+                joined.append(deployed)
+            else:  # The deployment shows that two groups are equal, as after a rollback.
+                joined += group
+                groups.remove(group)
+        if joined is None:
+            groups.append([deployed])
+    return [*groups]
+
+
+def _is_equal(one: Deployed, other: Deployed, history: SourceHistory) -> bool:
+    if not _agree(one, other):
+        return False
+    if one.origin == other.origin or _were_current_together(one, other, history):
+        return True
+    # The builder's files are part of a version, so an equal spec says nothing about two different builds.
+    has_other_build = any(one.values[field] != other.values[field] for field in _own_builds(one, other))
+    first, second = one.document, other.document
+    return not has_other_build and (first.spec, first.inputs) == (second.spec, second.inputs)
+
+
+def _agree(one: Deployed, other: Deployed) -> bool:
+    return _has_equal_values(one, other) and _has_equal_images(one, other) and _has_equal_files(one, other)
+
+
+def _has_equal_values(one: Deployed, other: Deployed) -> bool:
+    if one.values == other.values:
+        return True
+    compared = (one.values.keys() & other.values.keys()) - _own_builds(one, other)
+    return all(comparable(one.values[field]) == comparable(other.values[field]) for field in compared)
+
+
+def _has_equal_images(one: Deployed, other: Deployed) -> bool:
+    """Compare the images that a Release has in both trees. A sidecar that only production has is configuration."""
+    if not (one.releases and other.releases):
+        return True
+    builds = _own_builds(one, other)
+    first, second = _images(one, builds), _images(other, builds)
+    return all(first[key] == second[key] for key in first.keys() & second.keys())
+
+
+def _images(deployed: Deployed, builds: Collection[str]) -> dict[tuple[str, str], set[str]]:
+    """Return the versions of each image, by Release and name. Omit the images that come from the fields `builds`."""
+    built = {comparable(deployed.values[field]) for field in builds}
+    versions = defaultdict[tuple[str, str], set[str]](set)
+    for release, images in (deployed.releases or {}).items():
+        for image in images:
+            if built.isdisjoint((comparable(image), short_value(image))):
+                versions[release, image_name(image)].add(comparable(image))
+    return versions
+
+
+def _own_builds(one: Deployed, other: Deployed) -> set[str]:
+    """Return the values that each environment builds itself. Two builds of one commit can have different digests."""
+    shared = one.values.keys() & other.values.keys()
+    return {field for field in shared if _is_own_build(one, field) and _is_own_build(other, field)}
+
+
+def _is_own_build(deployed: Deployed, field: str) -> bool:
+    producer = deployed.document.provenance.get(field)
+    return producer is not None and producer.environment in (None, deployed.environment)
+
+
+def _has_equal_files(one: Deployed, other: Deployed) -> bool:
+    """Compare only the files that both use, because `dev.tfvars` is no part of production's version."""
+    first, second = one.document.inputs.files, other.document.inputs.files
+    if first == second:
+        return True
+    digests = {(file.source, file.path): file.digest for file in first if not file.unused}
+    used = (file for file in second if not file.unused)
+    return all(digests.get((file.source, file.path), file.digest) == file.digest for file in used)
+
+
+def _were_current_together(one: Deployed, other: Deployed, history: SourceHistory) -> bool:
+    """Each is up to date from its deployed commit to its environment's, so check whether these two ranges overlap."""
+    if one.cell.current_at is None or other.cell.current_at is None:
+        return False
+    is_one_in_time = history.contains(other.cell.current_at, one.document.source_commit)
+    return is_one_in_time and history.contains(one.cell.current_at, other.document.source_commit)

@@ -1,0 +1,94 @@
+"""Choose a deployment's one mark. `cells.py` finds those in the state, and the others compare commits."""
+
+from collections.abc import Collection, Iterator, Sequence
+
+from nyl.core import pointers
+from nyl.core.clock import Instant
+from nyl.engine.model.references import is_reference
+from nyl.engine.model.versions import Mark
+from nyl.engine.rules.rollbacks.history import rollback_promotions
+from nyl.engine.rules.versions.equality import Deployed, Group, SourceHistory
+from nyl.state.model.promotions import PromotionRecord
+
+
+def first_mark(marks: Collection[Mark]) -> Mark | None:
+    """Return the mark that a person must see first."""
+    return next(mark for mark in Mark if mark in marks) if marks else None
+
+
+def mark_of(deployed: Deployed, groups: Sequence[Group], history: SourceHistory) -> Mark | None:
+    """Return the mark of a deployment, which is in one of the `groups`."""
+    return first_mark({*deployed.cell.marks, *_commit_marks(deployed, groups, history)})
+
+
+def _commit_marks(deployed: Deployed, groups: Sequence[Group], history: SourceHistory) -> Iterator[Mark]:
+    if _awaits_rollback(deployed, history):
+        yield Mark.ROLLBACK_UNFINISHED
+    if _is_restored(deployed):
+        yield Mark.ROLLED_BACK
+    if _is_hotfix(deployed, groups):
+        yield Mark.HOTFIX
+    if _is_behind(deployed, groups):
+        yield Mark.BEHIND
+
+
+def _awaits_rollback(deployed: Deployed, history: SourceHistory) -> bool:
+    """Return whether the rollback that has paused the environment has yet to restore a unit."""
+    pause, marks = deployed.cell.snapshot.pause, deployed.cell.marks
+    # After a hotfix, not all units are meant to run the restored commit.
+    if pause is None or pause.current_commit != pause.restored_commit or Mark.HELD in marks:
+        return False
+    # A unit that the bad release has not changed may wait too, behind a failed producer.
+    is_unchanged = history.contains(pause.restored_commit, deployed.document.source_commit)
+    return Mark.WAITING in marks and not is_unchanged
+
+
+def _is_restored(deployed: Deployed) -> bool:
+    """Return whether a rollback of the whole environment has run the unit."""
+    snapshot, receipt = deployed.cell.snapshot, deployed.cell.receipt
+    assert receipt is not None
+    pause = snapshot.pause
+    if pause is not None and deployed.document.source_commit == pause.restored_commit:
+        return receipt.run == pause.run or receipt.finished_at >= pause.at
+    return any(
+        receipt.finished_at >= Instant.parse(promotion.requested["at"]) and _uses(deployed, promotion)
+        for promotion in rollback_promotions(snapshot.promotions.values())
+    )
+
+
+def _uses(deployed: Deployed, promotion: PromotionRecord) -> bool:
+    """Return whether a unit runs a promotion's commit, or one of its values."""
+    document = deployed.document
+    if document.source_commit == promotion.source_commit:
+        return True
+    for field in deployed.values:
+        try:
+            written = pointers.get(document.spec, field)
+        except KeyError:
+            continue
+        reference = written.get("fromPromotion") if is_reference(written) else None
+        if reference and reference.get("path", promotion.path) == promotion.path:
+            promoted = promotion.values.get(reference["value"])
+            if promoted is not None and promoted.value == pointers.get(document.resolved_spec, field):
+                return True
+    return False
+
+
+def _is_hotfix(deployed: Deployed, groups: Sequence[Group]) -> bool:
+    """Return whether --source has deployed the unit. That stops mattering once other environments agree with it."""
+    snapshot = deployed.cell.snapshot
+    if snapshot.override is None or snapshot.override.source_commit != deployed.document.source_commit:
+        return False
+    if snapshot.pause is not None and snapshot.pause.restored_commit == deployed.document.source_commit:
+        return False
+    return len(groups) > 1 or len(groups[0]) == 1
+
+
+def _is_behind(deployed: Deployed, groups: Sequence[Group]) -> bool:
+    """Return whether the same or an earlier stage runs a newer version."""
+    if len(groups) == 1 or deployed.order is None:
+        return False
+    own = next(group for group in groups if deployed in group)
+    newest = max(each.order for each in own if each.order)
+    others = (each for group in groups if group is not own for each in group)
+    return any(each.stage <= deployed.stage and each.order is not None and each.order > newest for each in others)

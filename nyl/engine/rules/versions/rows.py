@@ -1,0 +1,91 @@
+"""Build the rows of the version table.
+
+1. `cells.py` describes each unit of each environment, and `unit_rows` joins the cells of one unit.
+2. `release_values.py` finds the values that tell its versions apart, and the caller looks up each cell's origin.
+3. `compare` groups the cells with `equality.py`, and describes them with `labels.py` and `marks.py`.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Mapping, Sequence
+from fnmatch import fnmatchcase
+
+from nyl.core import pointers
+from nyl.engine.model.versions import Mark, UnitVersions, Version
+from nyl.engine.rules.versions.cells import Cell
+from nyl.engine.rules.versions.equality import Deployed, Group, SourceHistory, group_versions
+from nyl.engine.rules.versions.labels import labels
+from nyl.engine.rules.versions.marks import first_mark, mark_of
+
+type Row = Mapping[str, Cell]
+"""One unit's cells by environment."""
+
+
+def unit_rows(cells: Sequence[Cell], declared: Collection[str]) -> dict[str, Row]:
+    """Join the cells by unit, in the order of the units' names. A renamed unit has one row, under its newest name."""
+    documents = (cell.snapshot.desired.get(cell.unit) for cell in cells)
+    renamed = [each for each in documents if each and each.former_names]
+    renamed.sort(key=lambda each: len(each.former_names))
+    newest_name = {old: each.unit.name for each in renamed for old in each.former_names}
+    rows = defaultdict[str, dict[str, Cell]](dict)
+    for cell in cells:
+        name = newest_name.get(cell.unit, cell.unit)
+        # Another unit may have taken the old name.
+        is_other_unit = cell.unit in declared or name in cell.snapshot.desired
+        rows[cell.unit if is_other_unit else name][cell.snapshot.environment] = cell
+    return dict(sorted(rows.items()))
+
+
+def matches(row: Row, pattern: str) -> bool:
+    """Return whether a unit matches a pattern, under its name in any environment."""
+    return any(fnmatchcase(name, pattern) for name in {cell.unit for cell in row.values()})
+
+
+def compare(
+    row: Row, deployments: Sequence[Deployed], history: SourceHistory, mask: Callable[[str], str]
+) -> dict[str, Version]:
+    """Describe each of a row's cells. `deployments` has those with a success, and `mask` hides secrets."""
+    undeployed = (name for name, cell in row.items() if cell.success is None)
+    versions = {name: Version(first_mark(row[name].marks) or Mark.WAITING) for name in undeployed}
+    groups = group_versions(deployments, history)
+    if not groups:
+        return versions
+    # Mask each value before it is shortened, because a part of a secret would not be recognized.
+    shown = {each.environment: _masked_values(each, mask) for each in deployments}
+    oldest = [_with_oldest_origin(group) for group in groups]
+    names = labels([[shown[each.environment] for each in group] for group in groups], [each.origin for each in oldest])
+    for number, (group, first, label) in enumerate(zip(groups, oldest, names, strict=True), 1):
+        for each in group:
+            assert each.cell.receipt is not None
+            versions[each.environment] = Version(
+                mark_of(each, groups, history),
+                number,
+                label,
+                first.origin,
+                mask(first.title),
+                shown[each.environment],
+                _masked_releases(each, mask),
+                each.document.source_commit,
+                each.cell.receipt.finished_at,
+            )
+    return {name: versions[name] for name in row}
+
+
+def shown_row(unit: str, versions: Mapping[str, Version], environments: Collection[str]) -> UnitVersions:
+    """Keep some columns of a row. It differs only if these do."""
+    shown = {name: version for name, version in versions.items() if name in environments}
+    numbers = {version.number for version in shown.values() if version.number is not None}
+    return UnitVersions(unit, len(numbers) > 1, shown)
+
+
+def _with_oldest_origin(group: Group) -> Deployed:
+    return min(group, key=lambda each: (each.order is None, each.order or ()))
+
+
+def _masked_values(deployed: Deployed, mask: Callable[[str], str]) -> dict[str, str]:
+    return {mask(pointers.field_path(field, "spec")): mask(value) for field, value in deployed.values.items()}
+
+
+def _masked_releases(deployed: Deployed, mask: Callable[[str], str]) -> dict[str, tuple[str, ...]] | None:
+    if deployed.releases is None:
+        return None
+    return {mask(release): tuple(map(mask, images)) for release, images in deployed.releases.items()}
