@@ -233,6 +233,18 @@ class Stages:
             return failure
         return failure_among(log.results(scope, name))
 
+    def earlier_failures(self, path: PromotionPath, state: SettledVersion) -> dict[str, int]:
+        """Return the tests of a version that passed only when they were repeated, as in `{"smoke/works": 1}`."""
+        environment = path.from_environment
+        search = _Search(path, record=None)
+        counts = {}
+        for scope, names in sorted(state.declared.items()):
+            for name in names:
+                summary = self._summary(search, environment, state.settled.source_commit, scope, name)
+                if count := self.log(environment).failures_before_pass(state, scope, name, summary):
+                    counts[f"{scope_label(scope)}/{name}"] = count
+        return counts
+
     def rollback_summary(self, path: PromotionPath, *added: PromotionRecord) -> RollbackSummary:
         """Return the versions that a path's target has rolled back from, after the `added` record if there is one."""
         stored = self.log(path.to_environment).states.snapshot.promotions
