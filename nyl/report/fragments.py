@@ -102,7 +102,13 @@ def worst_state(section: EnvironmentReport) -> str:
         matching = {status for status in statuses if status.exit is exit_code}
         if matching:  # If several statuses have this exit code, the first in `UnitState` wins.
             return next(status.value for status in UnitState if status in matching)
-    return "current"
+    return "failing" if failed_tests(section) else "current"
+
+
+def failed_tests(section: EnvironmentReport) -> list[AttestationReport]:
+    """Return the failed attestations of an environment and its units."""
+    reports = (*section.attestations, *(report for unit in section.units for report in unit.attestations))
+    return [report for report in reports if report.status is AttestationStatus.FAIL]
 
 
 def attestations_overview(section: EnvironmentReport) -> str:

@@ -117,7 +117,7 @@ def test_a_failed_run_offers_a_rollback_that_succeeds(following: World, idempote
     bad = commit_version(following, "v2", fails=True, idempotent=idempotent)
     shown = run_script("nyl reconcile -e prod # exits 3", following.project, following.environ)
     steps = shown.split("run:\n")[1].split("That pauses")[0].strip()
-    assert steps.endswith(f"nyl rollback -e prod --revision {good}..{bad[:12]}")
+    assert steps.endswith(f"nyl rollback -e prod --revision {good[:12]}..{bad[:12]}")
     assert incident(following)["rollback"][-1].startswith("nyl reconcile")
     for step in f"{steps} --yes".split("&&"):
         following.nyl(*step.split()[1:])
