@@ -12,7 +12,7 @@ from nyl.engine.model.results import EnvironmentReport, Report
 
 LOCAL_COMMANDS = frozenset(
     {"reconcile", "plan", "status", "verify", "teardown", "hold", "resume", "recover", "history", "force-unlock"}
-    | {"get units", "get output", "get states", "get promotions", "lease show", "lease break"}
+    | {"get units", "get versions", "get output", "get states", "get promotions", "lease show", "lease break"}
     | {"state init", "state show", "state check", "state forget"}
 )
 """The commands that accept --local, among those that a fix can suggest."""

@@ -1,8 +1,17 @@
 """`nyl get versions` on real states. `tests/engine/rules/versions` has the rules."""
 
+import json
+import shutil
+
+import pytest
+
 from tests.support.reports import check_report
+from tests.support.servers.image_registry import buildah_environment, image_registry
+from tests.support.worlds.declarations import from_artifact, from_unit, resource
+from tests.support.worlds.shared_cluster import PER_TARGET, SharedCluster
 
 STAGES = ("staging", "prod")
+DEPLOY = {"role": "deploy"}
 
 
 def service(world, name, tag, **spec):
@@ -18,8 +27,23 @@ def deployed(world):
     return world
 
 
-def rows(world, *arguments):
-    document = world.report("get", "versions", *arguments).json
+def promoted(world, **values):
+    """Let `prod` take its commit and values from `staging`, and run only the units with the label `role: deploy`."""
+    selected = {name: {"select": selector} for name, selector in values.items()}
+    path = {"from": {"environment": "staging"}, "to": {"environment": "prod"}, "values": selected}
+    world.write("path.yaml", resource("gitops.nyl/v1", "PromotionPath", "release", path))
+    source = {"fromPromotion": {"path": "release"}}
+    return world.environment("prod", source=source, unitSelector={"matchLabels": DEPLOY})
+
+
+def ship(world):
+    world.reconcile("-e", "staging")
+    world.nyl("promote", "release")
+    world.reconcile("-e", "prod")
+
+
+def rows(world, *arguments, **options):
+    document = world.report("get", "versions", *arguments, **options).json
     check_report(document)
     return {row["unit"]: row["environments"] for row in document["details"]["versions"]}
 
@@ -69,3 +93,114 @@ def test_a_failed_update_and_an_unfinished_rollback_name_what_still_runs(world):
     broken.unlink()
     world.nyl("rollback", "-e", "prod", "--unit", "api", "--reason", "Bug", "--yes")
     assert cells(world, "api")[1] == ("1.1", "rolled back")
+
+
+def test_a_rollback_of_a_promotion_marks_only_the_units_that_it_restores(world):
+    broken = world.tmp / "broken"
+    promoted(world.environment("staging")).unit("network", idempotent=True, labels=DEPLOY)
+    service(world, "api", "1.0", labels=DEPLOY, script=f"test ! -e {broken}").initialise(*STAGES)
+    ship(world)
+    service(world, "api", "1.1", labels=DEPLOY, script=f"test ! -e {broken}").commit()
+    ship(world)
+    broken.touch()
+    world.nyl("rollback", "-e", "prod", "--reason", "Bug", "--yes", exits=3)
+    assert cells(world, "api")[1] == ("1.1", "rollback unfinished")
+
+    broken.unlink()
+    world.nyl("rollback", "-e", "prod", "--reason", "Bug", "--yes")
+    assert [row["prod"]["mark"] for row in rows(world).values()] == ["rolled back", None]
+
+
+def test_drift_that_production_keeps_is_marked(world):
+    edited = world.tmp / "edited"
+    service(world.environment("prod"), "api", "1.0", verify=f"test ! -e {edited} || exit 2").initialise("prod")
+    world.reconcile("-e", "prod")
+    edited.touch()
+    world.nyl("verify", "-e", "prod", exits=3)
+    world.reconcile("-e", "prod")
+    assert cells(world, "api") == [("1.0", "drifted")]
+
+
+def test_no_form_shows_a_secret_even_in_a_job_that_lacks_it(world):
+    token, masked, sensitive = "0123abcd" * 8, "masked-by-the-script", "sensitive-output"
+    outputs = {"digest": f"$(cat {world.tmp}/token)", "tag": masked, "version": sensitive}
+    declared = {name: {"type": "string", "sensitive": name == "version"} for name in outputs}
+    world.environment("prod").write("nyl.toml", '[github]\nsecrets = ["TOKEN"]\n')
+    script = f"echo ::add-mask::{masked}"
+    world.unit("build", writes=outputs, outputs=declared, script=script).write("../token", token)
+    values = {"digest": from_unit("build", "digest"), "tag": from_unit("build", "tag")}
+    for name, value in (values | {"image": "https://bot:url-password@example.com/app"}).items():
+        world.unit(f"reads-{name}", values={name: value})
+    world.initialise("prod").reconcile("-e", "prod", environ={"TOKEN": token})
+
+    shown = world.nyl("get", "versions").stdout + json.dumps(rows(world))
+    assert [secret for secret in (token[:8], masked, sensitive, "url-password") if secret in shown] == []
+    assert rows(world)["reads-digest"]["prod"]["values"] == {"spec.values.digest": "***"}
+
+
+def workload(name, image):
+    pod = {"spec": {"containers": [{"name": name, "image": image}]}}
+    return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": {"template": pod}}
+
+
+def shared_tree(world):
+    cluster = SharedCluster(world, STAGES)
+    namespace = "shop-{{ target.metadata.name }}"
+    owners = {f"shop-{stage}": {"owner": {"kind": "External"}} for stage in STAGES}
+    cluster.group("shop", applicationNameTemplate=PER_TARGET, destinationNamespace=namespace, sharedNamespaces=owners)
+    unit = {"target": "{{ environment.metadata.name }}"}
+    world.write("units/kubernetes.yaml", resource("units.gitops.nyl/v1", "KubernetesPublication", "tree", unit, DEPLOY))
+    return cluster
+
+
+@pytest.mark.long
+def test_each_release_of_a_shared_tree_shows_the_image_that_it_runs(world):
+    registry, names = image_registry(), ("api", "web")
+    world.environ |= buildah_environment()
+    cluster = shared_tree(world).release("shop", "cache", workload("cache", "redis:7.2"))
+    built = {name: from_artifact(f"{name}-image", "image", "/reference") for name in names}
+    sources = {"staging": built, "prod": {name: {"fromPromotion": {"value": name}} for name in names}}
+    for stage, images in sources.items():
+        cluster.target(stage, "shared", releaseInputs={f"shop/{name}": {"image": images[name]} for name in names})
+    for name in names:
+        spec = {"context": {"path": name}, "repository": f"{registry.address}/versions/{name}"}
+        spec |= {"builder": {"tool": "buildah"}, "env": {"passthrough": sorted(buildah_environment())}}
+        world.write(f"units/{name}.yaml", resource("units.gitops.nyl/v1", "OciImage", f"{name}-image", spec))
+        world.write(f"{name}/Dockerfile", "FROM scratch\nCOPY main /\n").write(f"{name}/main", f"{name} v1")
+        cluster.release("shop", name, workload(name, "{{ inputs.image }}"), inputs={"image": {"type": "string"}})
+    promoted(world, **{name: reference["fromUnit"] for name, reference in built.items()}).initialise(*STAGES)
+    ship(world)
+    assert [cell["number"] for cell in rows(world)["tree"].values()] == [1, 1]
+
+    cluster.release("shop", "cache", workload("cache", "redis:7.4"))
+    world.write("web/main", "web v2").commit()
+    world.reconcile("-e", "staging")
+
+    tree = rows(world, cwd=world.clone("ci", "--depth=1"))["tree"]
+    digests = {
+        name: [tree[stage]["releases"][f"shop/{name}"][0].partition("@")[2] for stage in STAGES] for name in names
+    }
+    programs = {name: [registry.files(f"versions/{name}", each)["main"] for each in digests[name]] for name in names}
+    assert programs == {"api": [b"api v1", b"api v1"], "web": [b"web v2", b"web v1"]}
+    assert tree["prod"]["mark"] == "behind"
+    assert [line.split() for line in world.nyl("get", "versions", "tree").stdout.splitlines()[2:]] == [
+        ["shop/api", *(f"api@{digest[7:19]}" for digest in digests["api"])],
+        ["shop/cache", "redis:7.4", "redis:7.2"],
+        ["shop/web", *(f"web@{digest[7:19]}" for digest in digests["web"])],
+    ]
+
+
+def test_a_tree_on_a_shared_branch_is_read_at_its_own_commit_or_else_with_a_warning(world):
+    deployments = world.tmp / "deployments.git"
+    world.git("init", "-q", "--bare", deployments)
+    secret = {"apiVersion": "example.com/v1", "kind": "SopsSecret", "metadata": {"name": "s"}, "spec": {"image": "x"}}
+    cluster = shared_tree(world).release("shop", "cache", workload("cache", "redis:7.2"), secret)
+    for stage in STAGES:
+        publication = {"revision": "deploy", "pathPrefix": stage, "repository": {"repoURL": f"file://{deployments}"}}
+        cluster.target(stage, "shared", publication=publication)
+    world.initialise(*STAGES).reconcile("-e", "staging", "-e", "prod")
+    tree = rows(world, cwd=world.clone("ci", "--depth=1"))["tree"]
+    assert [cell["releases"] for cell in tree.values()] == [{"shop/cache": ["redis:7.2"]}] * 2
+
+    shutil.rmtree(deployments)
+    assert "Cannot list the images of tree in prod" in world.nyl("get", "versions", "-e", "prod").stderr

@@ -13,7 +13,7 @@ from nyl.core import pointers
 from nyl.engine.model.versions import Mark, UnitVersions, Version
 from nyl.engine.rules.versions.cells import Cell
 from nyl.engine.rules.versions.equality import Deployed, Group, SourceHistory, group_versions
-from nyl.engine.rules.versions.labels import labels
+from nyl.engine.rules.versions.labels import Unlabelled, labels
 from nyl.engine.rules.versions.marks import first_mark, mark_of
 
 type Row = Mapping[str, Cell]
@@ -49,24 +49,23 @@ def compare(
     groups = group_versions(deployments, history)
     if not groups:
         return versions
+    numbered = [(number, each) for number, group in enumerate(groups, 1) for each in group]
+    oldest = {each: first for group in groups for each, first in _with_oldest_origins(group).items()}
     # Mask each value before it is shortened, because a part of a secret would not be recognized.
-    shown = {each.environment: _masked_values(each, mask) for each in deployments}
-    oldest = [_with_oldest_origin(group) for group in groups]
-    names = labels([[shown[each.environment] for each in group] for group in groups], [each.origin for each in oldest])
-    for number, (group, first, label) in enumerate(zip(groups, oldest, names, strict=True), 1):
-        for each in group:
-            assert each.cell.receipt is not None
-            versions[each.environment] = Version(
-                mark_of(each, groups, history),
-                number,
-                label,
-                first.origin,
-                mask(first.title),
-                shown[each.environment],
-                _masked_releases(each, mask),
-                each.document.source_commit,
-                each.cell.receipt.finished_at,
-            )
+    unlabelled = [Unlabelled(number, oldest[each].origin, _masked_values(each, mask)) for number, each in numbered]
+    for (number, each), shown, label in zip(numbered, unlabelled, labels(unlabelled), strict=True):
+        assert each.cell.receipt is not None
+        versions[each.environment] = Version(
+            mark_of(each, groups, history),
+            number,
+            label,
+            shown.origin,
+            mask(oldest[each].title),
+            shown.values,
+            _masked_releases(each, mask),
+            each.document.source_commit,
+            each.cell.receipt.finished_at,
+        )
     return {name: versions[name] for name in row}
 
 
@@ -77,8 +76,19 @@ def shown_row(unit: str, versions: Mapping[str, Version], environments: Collecti
     return UnitVersions(unit, len(numbers) > 1, shown)
 
 
-def _with_oldest_origin(group: Group) -> Deployed:
-    return min(group, key=lambda each: (each.order is None, each.order or ()))
+def _with_oldest_origins(group: Group) -> dict[Deployed, Deployed]:
+    """Map each deployment to the equal one with the oldest origin, among those that use the same files.
+
+    Production thus keeps its own origin if that has changed `prod.tfvars`, which may contain an image's tag.
+    """
+    if len({each.origin for each in group}) == 1:
+        return dict.fromkeys(group, group[0])
+    by_files: dict[frozenset[str], Deployed] = {}
+    oldest = {}
+    for each in sorted(group, key=lambda each: (each.order is None, each.order or ())):
+        files = frozenset(file.path for file in each.document.inputs.files if not file.unused)
+        oldest[each] = by_files.setdefault(files, each)
+    return oldest
 
 
 def _masked_values(deployed: Deployed, mask: Callable[[str], str]) -> dict[str, str]:

@@ -1,0 +1,142 @@
+"""Equal versions, their labels and marks, and renames. A commit is a letter, and `a` is the oldest."""
+
+from types import SimpleNamespace
+
+from nyl.core.clock import Instant
+from nyl.core.structs import replace
+from nyl.engine.model.versions import Mark
+from nyl.engine.rules.versions.cells import Cell
+from nyl.engine.rules.versions.equality import Deployed
+from nyl.engine.rules.versions.rows import compare, matches, shown_row, unit_rows
+from nyl.state.model.documents import EnvironmentRecord, InputFile, InputRecord, Pause, SourceOverride
+from tests.engine.builders import NOW, RUN, desired, observed, provenance, receipt, snapshot
+from tests.engine.rules.tables import table
+
+HISTORY = SimpleNamespace(contains=lambda tip, commit: commit <= tip)
+ONE, TWO = (f"web@sha256:{digit * 64}" for digit in "12")
+PAUSED = SourceOverride("a", pause=Pause(RUN, "alice", NOW, "b", "a", current_commit="a"))
+
+
+def ran(origin, image=None, **facts):
+    """Describe a deployment, which `row` then puts into a stage."""
+    return {"origin": origin, "values": {"/image": image} if image else {}} | facts
+
+
+def deployed(stage, origin, values, *, current_at=None, spec=None, files=(), is_built=False, **facts):
+    name, override = f"stage{stage}", facts.get("override")
+    inputs = InputRecord(tuple(InputFile(*file.split("=")) for file in files))
+    sources = {"/image": provenance("image")} if is_built else {}
+    document = desired(source_commit=origin, spec={"of": spec or name}, inputs=inputs, provenance=sources)
+    record = override and EnvironmentRecord(name, override.source_commit, ("db",), {}, override=override)
+    result = observed("db", receipt(finished_at=facts.get("at", NOW)))
+    state = replace(snapshot((document, result), environment_record=record), environment=name)
+    cell = Cell(state, "db", frozenset(facts.get("marks", ())), document, current_at)
+    return Deployed(cell, document, stage, origin, "Title", (ord(origin), 0), values, facts.get("releases", {}))
+
+
+def row(*stages, mask=str):
+    deployments = [deployed(stage, **facts) for stage, facts in enumerate(stages)]
+    return compare({each.environment: each.cell for each in deployments}, deployments, HISTORY, mask)
+
+
+def texts(*stages):
+    return [f"{each.label} ({each.mark})" if each.mark else each.label for each in row(*stages).values()]
+
+
+@table(
+    "first, second, is_equal",
+    {
+        "one origin": (ran("a"), ran("a"), True),
+        "two origins": (ran("b"), ran("a"), False),
+        "current at one commit": (ran("b", current_at="c"), ran("a", current_at="b"), True),
+        "current only before the other's change": (ran("b", current_at="c"), ran("a", current_at="a"), False),
+        "a revert": (ran("c", spec="same"), ran("a", spec="same"), True),
+        "two pinned tags": (ran("a", "web:2"), ran("a", "web:1"), False),
+        "two registries": (ran("a", "eu.example.com/web:1"), ran("a", "us.example.com/web:1"), True),
+        "a changed file": (ran("a", files=["main=2"]), ran("a", files=["main=1"]), False),
+        "each stage's own file": (ran("a", files=["dev=2"]), ran("a", files=["prod=1"]), True),
+        "two builds of one commit": (ran("a", ONE, is_built=True), ran("a", TWO, is_built=True), True),
+        "builds of two commits": (
+            ran("b", ONE, is_built=True, spec="same"),
+            ran("a", TWO, is_built=True, spec="same"),
+            False,
+        ),
+        "a build and an earlier promoted one": (ran("a", ONE, is_built=True), ran("a", TWO), False),
+        "a Release's other tag": (ran("a", releases={"r": ("web:2",)}), ran("a", releases={"r": ("web:1",)}), False),
+        "a sidecar": (ran("a", releases={"r": ("web:1",)}), ran("a", releases={"r": ("web:1", "proxy:1")}), True),
+        "a Release's own builds": (
+            ran("a", ONE, is_built=True, releases={"r": (ONE,)}),
+            ran("a", TWO, is_built=True, releases={"r": (TWO,)}),
+            True,
+        ),
+    },
+)
+def test_equal_versions_share_a_number(first, second, is_equal):
+    assert [each.number for each in row(first, second).values()] == [1, 1 if is_equal else 2]
+
+
+def test_a_stage_without_a_tag_does_not_join_two_different_tags():
+    assert [each.number for each in row(ran("a"), ran("a", "web:2"), ran("a", "web:1")).values()] == [1, 1, 2]
+
+
+@table(
+    "stages, expected",
+    {
+        "a tag": ([ran("b", "web:2"), ran("a", "web:1")], ["2", "1 (behind)"]),
+        "one tag for two versions": ([ran("b", "web:1"), ran("a", "web:1")], ["b", "a (behind)"]),
+        "a digest": ([ran("b", ONE), ran("a", TWO)], ["b", "a (behind)"]),
+        "two digests of one commit": ([ran("a", ONE), ran("a", TWO)], ["1" * 12, "2" * 12]),
+        "nothing that differs": ([ran("a", files=["main=2"]), ran("a", files=["main=1"])], ["a #1", "a #2"]),
+        "the oldest origin": ([ran("c", spec="same"), ran("a", spec="same")], ["a", "a"]),
+        "a change to a stage's own file": (
+            [ran("a", files=["dev=1"], current_at="b"), ran("b", files=["prod=2"], current_at="b")],
+            ["a", "b"],
+        ),
+        "a newer version in a later stage": ([ran("a"), ran("b")], ["a", "b"]),
+        "a more urgent mark": ([ran("b"), ran("a", marks=[Mark.HELD])], ["b", "a (held)"]),
+        "a hotfix": ([ran("a"), ran("b", override=SourceOverride("b"))], ["a", "b (hotfix)"]),
+        "a hotfix that all have": ([ran("b"), ran("b", override=SourceOverride("b"))], ["b", "b"]),
+        "a rollback": ([ran("a", override=PAUSED)], ["a (rolled back)"]),
+        "a rollback of other units": ([ran("a", override=PAUSED, at=Instant(0))], ["a"]),
+        "a rollback that waits": ([ran("b", override=PAUSED, marks=[Mark.WAITING])], ["b (rollback unfinished)"]),
+        "a rollback that blocks an unchanged unit": (
+            [ran("a", override=PAUSED, at=Instant(0), marks=[Mark.WAITING])],
+            ["a (waiting)"],
+        ),
+    },
+)
+def test_a_cell_has_a_label_and_at_most_one_mark(stages, expected):
+    assert texts(*stages) == expected
+
+
+def test_values_are_compared_before_they_are_masked_and_masked_before_they_are_shortened():
+    stages = ran("a", "web:s3cret-1"), ran("a", "web:s3cret-2")
+    versions = row(*stages, mask=lambda text: "***" if text.startswith("web:s3cret") else text).values()
+    assert [(each.label, each.values) for each in versions] == [(f"a #{n}", {"spec.image": "***"}) for n in (1, 2)]
+
+
+def test_a_row_differs_only_if_its_shown_columns_do():
+    versions = row(ran("b"), ran("a"), ran("a"))
+    assert shown_row("db", versions, ["stage0", "stage1"]).differs
+    assert not shown_row("db", versions, ["stage1", "stage2"]).differs
+
+
+def named(environment, *documents):
+    state = replace(snapshot(*((each, None) for each in documents)), environment=environment)
+    return [Cell(state, each.unit.name, frozenset(), each, None) for each in documents]
+
+
+def test_a_renamed_unit_has_one_row_that_any_of_its_names_matches():
+    cells = [
+        *named("dev", desired("shop", former_names=("web", "store"))),
+        *named("staging", desired("store", former_names=("web",))),
+        *named("prod", desired("web")),
+    ]
+    rows = unit_rows(cells, declared={"shop"})
+    assert {unit: list(row) for unit, row in rows.items()} == {"shop": ["dev", "staging", "prod"]}
+    assert matches(rows["shop"], "we?")
+
+
+def test_a_unit_that_reuses_a_name_has_its_own_row():
+    cells = [*named("dev", desired("shop", former_names=("web",))), *named("prod", desired("web"))]
+    assert list(unit_rows(cells, declared={"shop", "web"})) == ["shop", "web"]
