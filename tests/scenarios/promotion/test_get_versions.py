@@ -80,6 +80,7 @@ def test_a_run_with_unit_says_nothing_about_the_other_units(world):
     assert [cell["number"] for cell in rows(world)["network"].values()] == [1, 2]
 
 
+@pytest.mark.long
 def test_a_failed_update_and_an_unfinished_rollback_name_what_still_runs(world):
     broken = world.tmp / "broken"
     for tag in ("1.1", "1.2"):
