@@ -36,7 +36,9 @@ from nyl.engine.rules.rollbacks.unit_choice import (
     changed_units,
     changed_values,
     choose_version,
+    deployed_from,
     followers,
+    revision_of,
 )
 from nyl.engine.run.resolving import read_rotations
 from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation
@@ -46,6 +48,7 @@ from nyl.project.units import is_forward_only
 from nyl.state.model.documents import DesiredUnit, Hold, LifecycleState
 from nyl.state.model.lease import live_run
 from nyl.state.model.snapshot import StateSnapshot
+lazy from nyl.engine.commands.deploy.version_origins import with_origins
 
 
 def choose_units(
@@ -71,6 +74,10 @@ def choose_units(
         fix = Clauses("make sure that the interrupted run has stopped", steps)
         raise refusal(name, "an interrupted run needs recovery first", fix)
 
+    if revision is not None and not _is_own_commit(situation, revision):
+        promotions = {run.revision.commit: history.promotions(run) for run in history.runs()}
+        versions = with_origins(invocation.states, snapshot, list(situation.versions()), promotions)
+        situation = replace(situation, versions=partial(iter, versions))
     version = choose_version(situation, revision, undone)
     if any(is_snapshot_ref(each.source_revision) for each in version.documents.values()):
         raise refusal(name, "that version was deployed from uncommitted files", "choose another with --revision")
@@ -81,7 +88,7 @@ def choose_units(
         name,
         deployed=commit,
         sequence=snapshot.promotion_sequence,
-        restored=version.commit,
+        restored=revision_of(situation, version, revision),
         source=commit,
         units=(*restoration.units, *restoration.readers),
         is_repeat=is_repeat,
@@ -92,6 +99,12 @@ def choose_units(
     observed = snapshot.observed.get(restored[0])
     deployed_at = observed.receipt.finished_at if observed and observed.receipt else None
     return RollbackChoice(rollback, steps=(), deployed_at=deployed_at, restored_at=version.at, earlier=None)
+
+
+def _is_own_commit(situation: UnitSituation, commit: str) -> bool:
+    """Return whether a commit is one that nyl prints in commands, so that neither origins nor other states are read."""
+    is_repeat = all(restored_commit(each) and each.source_commit == commit for each in situation.deployed.values())
+    return is_repeat or deployed_from(situation, commit) is not None
 
 
 def _recorded_document(snapshot: StateSnapshot, unit: str) -> DesiredUnit:
@@ -117,7 +130,8 @@ def _versions(history: DeploymentHistory, deployed: Mapping[str, DesiredUnit]) -
             continue
         is_paused = run.pause is not None or bool(rollback_promotions(history.promotions(run).values()))
         follows_rollback = is_paused or any(map(restored_commit, documents.values()))
-        yield PastVersion(run.revision.commit, run.source_commit, run.revision.at, documents, follows_rollback)
+        at = max(history.finished_at(unit, run) for unit in documents)
+        yield PastVersion(run.revision.commit, run.source_commit, at, documents, follows_rollback)
 
 
 def _restoration(

@@ -33,6 +33,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from nyl.core.clock import Instant
 from nyl.engine.model.results import Deployment, Result
 from nyl.engine.prepare.states.timeline import Revision
 from nyl.engine.promotion.states import SettledVersions
@@ -260,6 +261,13 @@ class DeploymentHistory:
         """Return a unit's document after a run, if that version was deployed successfully."""
         desired = self._desired(unit, run.revision)
         return desired if desired and self._has_matching_receipt(desired, run.observed_commit) else None
+
+    def finished_at(self, unit: str, run: RecordedRun) -> Instant:
+        """Return when a unit deployed its `deployed_document`, which may have been long before the run."""
+        observed = self._observed(unit, run.observed_commit)
+        receipt = observed.receipt if observed else None
+        assert receipt is not None
+        return receipt.finished_at
 
     def restored_units(self, run: RecordedRun) -> list[str]:
         """Return the units that were rolled back with --unit at the time of a run."""

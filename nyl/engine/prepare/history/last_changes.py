@@ -12,7 +12,7 @@ from hashlib import sha256
 from itertools import batched, takewhile
 
 from msgspec import Struct
-lazy from pathspec import PathSpec
+lazy from pathspec import PathSpec, Pattern
 
 from nyl.core.cache import CacheTable
 from nyl.core.diagnostics import NylError
@@ -178,8 +178,12 @@ class _Searcher:
     @cached_property
     def _resource_files(self) -> set[str]:
         project = self._project
-        resources = (*project.units, *project.declared.values(), *project.groups.values())
-        return {project.config.file, *(each.location.file for each in resources)}
+        return {
+            project.config.file,
+            *(unit.location.file for unit in project.units),
+            *(environment.location.file for environment in project.declared.values()),
+            *(group.location.file for group in project.groups.values()),
+        }
 
     @cached_property
     def _documents(self) -> Mapping[str, list[UnitDocument]]:
@@ -223,7 +227,7 @@ class _Searcher:
         self._changes.fetch_blobs(set(oids.values()))
         blobs = self._changes.read_blobs(oids.values())
         parsed = {oid: parse_declarations([data]).units for oid, data in blobs.items()}
-        fields = {}
+        fields: dict[str, set[Field]] = {}
         for key, unit in units.items():
             texts = [text for file in files[key] if file in oids for text in unit.specs_in(parsed[oids[file]])]
             fields[key] = set[Field]().union(*map(fields_read, texts)) if texts else {("spec", "values")}
@@ -249,7 +253,7 @@ def _input_paths(search: Search, folder: str) -> set[str]:
 
 
 @cache
-def _compiled(globs: tuple[str, ...]) -> PathSpec:
+def _compiled(globs: tuple[str, ...]) -> PathSpec[Pattern]:
     return PathSpec.from_lines("gitignore", globs)
 
 

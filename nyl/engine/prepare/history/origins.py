@@ -23,6 +23,7 @@ from nyl.git.origins import History, Order
 from nyl.git.worktree.snapshots import worktree_commit_of
 from nyl.state.model.documents import DesiredUnit
 from nyl.state.model.former_names import environment_names
+from nyl.state.model.promotions import PromotionRecord
 from nyl.state.model.snapshot import StateSnapshot
 
 
@@ -33,6 +34,8 @@ class Deployment(Struct, frozen=True):
     document: DesiredUnit
     release_fields: Collection[str]
     """The JSON pointers of the spec's release values. The units that produce them count as builders."""
+    promotions: Mapping[str, PromotionRecord] | None = None
+    """For a past deployment, the records that the environment had then."""
 
 
 class Origin(Struct, frozen=True):
@@ -115,7 +118,7 @@ class _Planner:
             return
         reference = written["fromPromotion"]
         environment = self._workspace.worktree.environments[deployment.environment]
-        for record in self._snapshots[deployment.environment].promotions.values():
+        for record in (deployment.promotions or self._snapshots[deployment.environment].promotions).values():
             if reference.get("path", record.path) != record.path or reference["value"] not in record.values:
                 continue
             value = record.values[reference["value"]]

@@ -88,7 +88,7 @@ def rollback_hold(snapshot: StateSnapshot, unit: str) -> RollbackHold | None:
     if not restored:  # An earlier nyl release has resumed them, and left their forward-only reader held.
         return None
     is_finished = all(_is_finished(recorded[name], snapshot.observed.get(name)) for name in restored)
-    return RollbackHold(restored, recorded[restored[0]].source_commit, is_finished)
+    return RollbackHold(restored, recorded[unit if unit in restored else restored[0]].source_commit, is_finished)
 
 
 def _is_finished(document: DesiredUnit, observed: ObservedUnit | None) -> bool:

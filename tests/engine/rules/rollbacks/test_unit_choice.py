@@ -55,6 +55,27 @@ def test_a_revision_selects_an_older_version():
     assert choose(V0, V1, V2, revision="v0") == "v0"
 
 
+def choose_past(revision, *runs):
+    """Choose among triples of an environment's commit, a document and its origin, oldest first."""
+    versions = [
+        PastVersion(commit, commit, NOW, {"mailer": document}, origins=frozenset({origin}))
+        for commit, document, origin in reversed(runs)
+    ]
+    situation = UnitSituation("prod", versions[0].documents, {}, lambda: iter(versions))
+    return choose_version(situation, revision, None).commit
+
+
+@pytest.mark.parametrize("revision", [None, "v1", "later", "origin"])
+def test_a_version_has_the_units_own_commit_however_it_is_selected(revision):
+    assert choose_past(revision, ("v1", V1, "origin"), ("later", V1, "origin"), ("v2", V2, "v2")) == "v1"
+
+
+def test_a_commit_that_introduced_one_version_and_ran_another_is_refused():
+    with pytest.raises(NylError) as raised:
+        choose_past("built", ("built", V0, "v0"), ("v1", V1, "built"), ("v2", V2, "v2"))
+    assert all(f"--revision {each}`" in raised.value.diagnostic.fix for each in ("v0", "v1"))
+
+
 def test_a_repeated_rollback_goes_no_further_back():
     assert choose(V0, V1, V2, held(V1, "state-1")) == "v1"
 
