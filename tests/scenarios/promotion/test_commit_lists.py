@@ -150,7 +150,8 @@ def test_only_the_commits_of_changing_units_are_listed(world, staging):
     change_everything_while_billing_is_held(services(world, **staging))
     assert listed(world, "plan", *STAGING, "--promote", PATH) == ["+ Portal"]
     promotion = world.nyl("promote", PATH)
-    assert "Not listed: 2 commits without changes to these units." in promotion.stdout
+    assert "Held back until `nyl resume`: 1 commit in billing." in promotion.stdout
+    assert "Not listed: 1 commit without changes to these units." in promotion.stdout
     assert "are held, and keep their versions: billing." in promotion.stdout + promotion.stderr
     (resume,) = re.findall("`nyl (resume .*?)`", promotion.stdout + promotion.stderr)
     world.nyl(*resume.split())
