@@ -86,7 +86,7 @@ def _rename_note(unit: UnitReport, medium: Medium) -> str:
 def _version_note(unit: UnitReport, medium: Medium) -> str:
     """Name the nyl version that deployed the unit. `nyl_version` is set only if it is not the running one."""
     is_status_command = isinstance(unit.verdict, UnitState)
-    if not unit.nyl_version or (medium is Medium.TERMINAL and not is_status_command):
+    if not unit.nyl_version or (medium is not Medium.MARKDOWN and not is_status_command):
         return ""
     label = "receipt written by" if medium is Medium.PIPE else "deployed with"
     return f"{label} nyl {unit.nyl_version}"

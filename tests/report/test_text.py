@@ -86,8 +86,11 @@ def test_why_a_unit_ran_is_not_a_detail_of_its_result() -> None:
     assert "not deployed yet" not in text
 
 
-def test_another_nyl_version_in_a_receipt_is_shown() -> None:
-    assert "receipt written by nyl 0.5.8" in report_text(reconciled(unit("a", nyl_version="0.5.8")))
+def test_the_receipts_of_other_nyl_versions_are_counted_once() -> None:
+    versions = {"a": "0.5.8", "b": "0.13.0", "c": "0.13.0", "d": None}
+    text = report_text(reconciled(*(unit(name, nyl_version=version) for name, version in versions.items())))
+    notes = [line for line in text.splitlines() if "written by" in line]
+    assert notes == ["2 receipts written by nyl 0.13.0, 1 receipt written by nyl 0.5.8"]
 
 
 def test_leaving_units_are_listed_by_outcome() -> None:
