@@ -140,3 +140,13 @@ def test_the_summary_suggests_a_step_that_the_environment_allows(world: World, i
 
     assert advice in output
     assert ("nyl reconcile" in output) is is_allowed
+
+
+@pytest.mark.parametrize("selection", ["-e dev -e prod", "-l team=shop"])
+def test_an_uncommitted_edit_is_planned_for_several_environments(tmp_path: Path, selection: str) -> None:
+    world = World(tmp_path).environment("dev", {"team": "shop"}, allowUnprotectedSource=True)
+    world.environment("prod", {"team": "shop"}).initialise("dev", "prod").unit("api")
+    report = world.plan(*selection.split(), "--worktree")
+    sections = [report.environment(name) for name in ("dev", "prod")]
+    assert [each["units"]["api"]["action"] for each in sections] == ["execute", "execute"]
+    assert report.stderr.count("capturing the working tree") == 1

@@ -7,7 +7,7 @@ The `Invocation` also has what the environments share while they run: the state 
 and the *slots*, which are working directories that serve one unit at a time.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Self
@@ -264,7 +264,7 @@ def open_invocation(
             "select one environment with -e",
         )
     watch_sources(workspace, selected)
-    snapshot = _capture(workspace, selected[0], is_plan=is_plan) if choice.worktree else None
+    snapshot = _capture(workspace, selected, is_plan=is_plan) if choice.worktree else None
     invocation = Invocation.unrendered(workspace, author, concurrency)
     invocation.snapshot_commit = snapshot.commit if snapshot else None
     rendered: dict[str, RenderedEnvironment] = {}
@@ -349,13 +349,15 @@ def _follows(source: EnvironmentSource, branch: str | None) -> bool:
     return branch is None or source.revision in (None, branch, f"refs/heads/{branch}")
 
 
-def _capture(workspace: Workspace, environment: Environment, *, is_plan: bool) -> WorktreeSnapshot:
+def _capture(workspace: Workspace, selected: Sequence[Environment], *, is_plan: bool) -> WorktreeSnapshot:
     if not is_plan:
+        (environment,) = selected  # Only a plan accepts several.
         check_snapshot_source(workspace, environment)
+    name = selected[0].name if len(selected) == 1 else None
     base = workspace.head
     workspace.listener(
         Step(
-            environment.name,
+            name,
             f"capturing the working tree over {base or 'no commit'}: tracked and untracked files that are not ignored",
             is_lasting=True,
         )
@@ -366,7 +368,7 @@ def _capture(workspace: Workspace, environment: Environment, *, is_plan: bool) -
         kept_at += f", and in the history of {environment.state.observed_ref} when the run records state"
     workspace.listener(
         Step(
-            environment.name,
+            name,
             f"snapshot {'created' if snapshot.created else 'reused'}: {snapshot.commit} with {snapshot.files} files "
             f"in {snapshot.seconds:.1f} s, kept at {kept_at}",
             is_lasting=True,
