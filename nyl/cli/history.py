@@ -13,14 +13,14 @@ lazy from nyl.engine.prepare.states.facts import read_facts
 lazy from nyl.report.histories import history_text
 
 
-@click.command("history", epilog=examples("nyl history -e dev --unit database --limit 5"))
+@click.command("history", epilog=examples("nyl history -e dev", "nyl history -e dev --unit database --limit 5"))
 @optional_environment_option
 @single_option(
     "--unit",
     type=text_value,
     metavar="UNIT",
     shell_complete=unit_names,
-    help="Show only the changes that affected this unit.",
+    help="Show why this unit ran and how it failed, also under its earlier names.",
 )
 @single_option(
     "--limit", type=click.IntRange(min=1), metavar="N", help="Show only the latest N changes.  [default: all]"
@@ -30,6 +30,9 @@ lazy from nyl.report.histories import history_text
 def command(environment: str, unit: str | None, limit: int | None, output: str) -> Exit:
     """List an environment's state changes with their approvers and reasons, newest first.
 
+    To find out why a unit ran or how it failed, add --unit. Each row then names the cause, such as a changed field,
+    file or secret, and the error.
+
     SOURCE is the commit to roll back to. Piped and JSON output also list the commit of nyl's state, for
     `nyl state show --revision`.
     """
@@ -38,6 +41,6 @@ def command(environment: str, unit: str | None, limit: int | None, output: str) 
         output,
         lambda workspace: past_transitions(workspace, environment, unit, limit),
         lambda transitions: {"transitions": transitions},
-        lambda transitions, facts: history_text(transitions, unit, facts),
+        history_text,
         lambda workspace, transitions: read_facts(workspace, (transition.source for transition in transitions)),
     )

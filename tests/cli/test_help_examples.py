@@ -75,6 +75,7 @@ nyl get artifacts -e dev
 nyl get artifact image/image -e dev  # stops: NYL-UNIT-UNKNOWN
 nyl get runs -e dev
 nyl get graph -e dev --format dot
+nyl history -e dev
 nyl history -e dev --unit database --limit 5
 nyl lease show -e dev
 nyl state show -e dev

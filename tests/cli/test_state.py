@@ -90,7 +90,7 @@ def test_history_reports_each_transition_newest_first(known: World) -> None:
 def test_history_can_be_about_one_unit_and_short(known: World) -> None:
     table = known.nyl("history", "-e", "dev", "--unit", "migrate").stdout.splitlines()
     assert table[0].split() == ["WHEN", "OPERATION", "WHO", "SOURCE", "COMMIT", "RESULTS"]
-    assert table[1].endswith("  executed")
+    assert table[1].endswith("  executed; first deployment")
     assert len(known.nyl("history", "-e", "dev", "--limit", "1").stdout.splitlines()) == 2
 
 

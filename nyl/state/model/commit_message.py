@@ -67,6 +67,12 @@ class TransitionRecord(Struct, frozen=True):
         return units if isinstance(units, dict) else {}
 
     @property
+    def renames(self) -> Mapping[str, str]:
+        """The new name of each renamed unit, by its old name."""
+        moved = self.summary.get("moved")
+        return moved if isinstance(moved, dict) else {}
+
+    @property
     def waived(self) -> dict[str, list[str]]:
         """The names of the waived policies, by unit."""
         waived: dict[str, list[str]] = {}

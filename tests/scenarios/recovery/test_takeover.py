@@ -42,9 +42,10 @@ def test_a_killed_run_is_imported_and_what_it_was_executing_is_uncertain(world: 
     assert world.ran() == []
     assert world.message().startswith("nyl: reconcile dev (1 imported, 1 uncertain)\n\nunits:\n")
     reported = summary(world)
+    key = found.unit("database")["executionKey"]
     assert reported["units"] == {
-        "database": {"executionKey": found.unit("database")["executionKey"], "result": "imported", "run": run},
-        "migrate": {"reason": reason, "result": "uncertain"},
+        "database": {"cause": "first-deployment", "executionKey": key, "result": "imported", "run": run},
+        "migrate": {"cause": "first-deployment", "reason": reason, "result": "uncertain"},
     }
     assert list(reported) == ["units", "recovered", "imported", "leaseBroken"]
     assert reported["leaseBroken"].keys() == {"at", "by", "reason"}  # type: ignore[attr-defined]

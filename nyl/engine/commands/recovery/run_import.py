@@ -54,6 +54,7 @@ from nyl.engine.rules.runs.ledger import Ledger
 from nyl.engine.rules.runs.ledger_changes import imported_hotfix_units, with_renames
 from nyl.engine.run.commit_messages import describe_breaks, summary
 from nyl.engine.run.state_operations import Actor, StateChange, StateOperation, build_section, operate
+from nyl.engine.run.stored_causes import with_causes
 from nyl.engine.run.transaction import Transaction, decide_and_write
 from nyl.engine.run.transitions import ledger_transition
 from nyl.state.model.commit_message import SOURCE_COMMIT
@@ -220,7 +221,8 @@ def _transition(workspace: Workspace, ledger: Ledger, facts: RunFacts) -> Transi
     details = {"reason": facts.reason, **_details(ledger), "held": sorted(ledger.holds)}
     nonempty_details = {name: value for name, value in details.items() if value}
     body = summary(units, sorted(takeover.recovered), sorted(takeover.imported), nonempty_details)
-    return ledger_transition(ledger, facts, units, body, runner_name(workspace.environ), workspace.clock.now())
+    transition = ledger_transition(ledger, facts, units, body, runner_name(workspace.environ), workspace.clock.now())
+    return with_causes(transition, workspace, ledger, ended={})
 
 
 def _without_outdated_data(transition: Transition, snapshot: StateSnapshot) -> Transition:

@@ -25,6 +25,7 @@ from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.execution.scheduling.agenda import Ended, RunOutcome, Started, Unblocked
 from nyl.engine.model.results import LeavingEffect
+from nyl.engine.model.run_causes import RunCause, Trigger
 from nyl.engine.prepare.history.recorded_units import RecordedUnit
 from nyl.engine.removal.teardowns import results as teardown_results
 from nyl.engine.removal.teardowns.decisions import broken_decision
@@ -97,7 +98,7 @@ class TeardownAgenda:
         may_only_plan = decided.limit is not None and decided.limit.is_unseen_teardown
         if not may_only_plan:
             document = lifecycle.mark_in_progress(document)
-        decision = Decision(DecisionStatus.READY, decided.reason, approval=decided.approval)
+        decision = Decision(DecisionStatus.READY, decided.reason, Trigger(RunCause.TEARDOWN), approval=decided.approval)
         allowed = with_approval(decided.approval, decided.limit)  # the executor checks the teardown's plan against it
         tear_down = partial(self.runner.tear_down, loaded, document, receipt, options, allowed)
         return Started(self._facts.environment, recorded.unit, document, decision, tear_down)

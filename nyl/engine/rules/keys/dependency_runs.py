@@ -89,9 +89,14 @@ def _missed_change(reader: Receipt, producer: Receipt) -> bool:
 
 def rerun_reason(inputs: InputRecord, receipt: Receipt | None) -> str:
     """Name the dependencies with `rerun: true` that have executed since a receipt, or return ""."""
+    names = rerun_producers(inputs, receipt)
+    return f"{enumerated(names)} ran again" if names else ""
+
+
+def rerun_producers(inputs: InputRecord, receipt: Receipt | None) -> list[str]:
+    """Return the producers whose executions since a receipt make the unit run again."""
     recorded = (receipt.dependency_runs or {}) if receipt else {}
     # Compare run IDs, not names, so that renaming a dependency reruns nothing. Count the IDs: if `db` and `cache` now
     # both have run 7, and the receipt has it only once, one of them is new.
     new_runs = Counter(inputs.dependency_runs.values()) - Counter(recorded.values())
-    names = [name for name, run in inputs.dependency_runs.items() if run in new_runs and recorded.get(name) != run]
-    return f"{enumerated(names)} ran again" if names else ""
+    return [name for name, run in inputs.dependency_runs.items() if run in new_runs and recorded.get(name) != run]
