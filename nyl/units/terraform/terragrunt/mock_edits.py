@@ -9,6 +9,9 @@ If nyl cannot evaluate `enabled`, the edit leaves the decision to Terragrunt:
     optional, and merged from several blocks  `FORBID`             mock_outputs_allowed_terraform_commands = ["none"]
 
 Terragrunt ignores the list of allowed commands only for a disabled dependency.
+
+From Terragrunt 1.2.3 on, a producer can also declare mocks, in `outputs { output "id" { mock_value = ... } }`.
+`without_mock_values` deletes those. A disabled dependency never reads them.
 """
 
 import json
@@ -18,11 +21,12 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import Any
 
-from nyl.units.terraform.analysis.parser import BlockRanges, block_ranges
+from nyl.units.terraform.analysis.parser import BlockRanges, attribute_ranges, block_ranges
 from nyl.units.terraform.analysis.terragrunt.command_tracing import is_marked
 from nyl.units.terraform.analysis.terragrunt.config import Dependency
 
 MOCKS = "mock_outputs"
+_MOCK_VALUE = "mock_value"
 _ALLOWED = "mock_outputs_allowed_terraform_commands"
 _NO_COMMAND = ["none"]
 """An empty list would allow every command."""
@@ -50,7 +54,7 @@ def choose_edits(texts: Mapping[Path, bytes], optional: Collection[str]) -> dict
     `optional` has the labels from HCL files. A JSON file is not evaluated, so only `"enabled": false` counts there.
     """
     json_texts = (text for file, text in texts.items() if file.suffix == ".json")
-    json_blocks = [pair for text in json_texts for pair in _json_blocks(_json_document(text))]
+    json_blocks = [pair for text in json_texts for pair in _json_blocks(_json_document(text), "dependency")]
     edits = {
         label: MockEdit.FORBID for label, block in json_blocks if label in optional or block.get("enabled") is False
     }
@@ -109,12 +113,41 @@ def _with_line_count(collection: bytes, original: bytes) -> bytes:
 
 def _json_without_mocks(content: bytes, edits: Mapping[str, MockEdit]) -> bytes:
     document = _json_document(content)
-    blocks = [(label, block) for label, block in _json_blocks(document) if block.keys() & {MOCKS, _ALLOWED}]
+    blocks = [
+        (label, block) for label, block in _json_blocks(document, "dependency") if block.keys() & {MOCKS, _ALLOWED}
+    ]
     for label, block in blocks:
         if edits.get(label) is MockEdit.FORBID:
             block[_ALLOWED] = _NO_COMMAND
         elif label not in edits and MOCKS in block:
             block[MOCKS] = {}
+    return json.dumps(document, indent=2).encode() if blocks else content
+
+
+def without_mock_values(content: bytes, *, is_json: bool = False) -> bytes:
+    """Delete each `mock_value` in a file's `outputs` block. Terragrunt would use `null` as a mock too."""
+    if _MOCK_VALUE.encode() not in content:
+        return content
+    if is_json:
+        return _json_without_mock_values(content)
+    try:
+        spans = attribute_ranges(content, ("outputs", "output"), _MOCK_VALUE)
+    except SyntaxError:
+        # Terragrunt may accept the file. It is not known where a value ends, so make Terragrunt reject its name.
+        if not re.search(rb"(?m)^\s*outputs\s*\{", content):
+            return content
+        return re.sub(_ASSIGNMENT % _MOCK_VALUE.encode(), rb"nyl_never_applies_\g<0>", content)
+    for span in reversed(spans):
+        content = content[: span.start] + b"\n" * content[span].count(b"\n") + content[span.stop :]
+    return content
+
+
+def _json_without_mock_values(content: bytes) -> bytes:
+    document = _json_document(content)
+    declarations = [outputs for body in _objects(document) for outputs in _objects(body.get("outputs"))]
+    blocks = [block for _, block in _json_blocks(declarations, "output") if _MOCK_VALUE in block]
+    for block in blocks:
+        del block[_MOCK_VALUE]
     return json.dumps(document, indent=2).encode() if blocks else content
 
 
@@ -125,9 +158,9 @@ def _json_document(content: bytes) -> Any:
         return None
 
 
-def _json_blocks(document: Any) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Yield the label and attributes of each `dependency` block."""
-    groups = (group for body in _objects(document) for group in _objects(body.get("dependency")))
+def _json_blocks(document: Any, kind: str) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield the label and attributes of each block of a type."""
+    groups = (group for body in _objects(document) for group in _objects(body.get(kind)))
     return ((label, block) for group in groups for label, labeled in group.items() for block in _objects(labeled))
 
 

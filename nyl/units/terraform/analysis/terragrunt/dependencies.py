@@ -15,7 +15,7 @@ def read_links(spec: Mapping[str, Any], tree: SourceTree, directory: str) -> Lin
     config = TerragruntConfig(tree, directory, RootVariables(spec, ()).environment).evaluate()
     dependencies = (each for each in config.enabled_dependencies if each.directory != directory)
     found = [
-        Link(f"dependency {each.name}" if each.name else "an entry of `dependencies`", each.location, each.directory)
+        Link(f"dependency {each.address}" if each.name else "an entry of `dependencies`", each.location, each.directory)
         for each in dependencies
     ]
     for path in (config.path, *config.includes):
