@@ -1,10 +1,7 @@
-"""Arrange the status page from left to right: `dev` before `prod`, and `network` before its consumer `app`.
-
-`promotion_order` sorts the environments' reports (`sections`), and `environment_graph` places the units on a grid.
-"""
+"""Place the units of the status page's graph on a grid, with `network` to the left of its consumer `app`."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from graphlib import CycleError, TopologicalSorter
 from itertools import groupby
 from statistics import fmean
@@ -36,16 +33,6 @@ class Graph(Struct, frozen=True):
 
     nodes: Mapping[str, Node]
     links: tuple[GraphEdge, ...]
-
-
-def promotion_order(sections: Iterable[EnvironmentReport]) -> list[EnvironmentReport]:
-    """Place each environment after those it is promoted from. Environments outside any promotion come last."""
-    by_name = {section.environment: section for section in sections}
-    targets = [name for name, section in by_name.items() if section.promotions]
-    sources = {name: {path.source_environment for path in by_name[name].promotions} for name in targets}
-    depths = _depths(sources)
-    last = len(depths)
-    return sorted(by_name.values(), key=lambda section: depths.get(section.environment, last))
 
 
 def environment_graph(sections: Sequence[EnvironmentReport]) -> Graph:

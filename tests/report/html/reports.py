@@ -4,10 +4,11 @@ from typing import Any
 
 from nyl.core.clock import Instant
 from nyl.engine.execution.reports.unit_warnings import condition_warnings
-from nyl.engine.model.activity import Activity
+from nyl.engine.model.activity import Activity, PublicVersion
 from nyl.engine.model.results import EnvironmentReport, PromotionStatus, Report, ReportKind, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, NeededOptions, Stop
 from nyl.engine.model.unit_graph import Edge, UnitGraph
+from nyl.engine.model.versions import Mark
 from tests.report.builders import section, unit
 
 NOW = Instant.parse("2026-03-02T09:30:00Z")
@@ -48,7 +49,20 @@ def small() -> Report:
         environment("dev", states | {"database": "failed", "web": "blocked", "seed": "current"}, *edges),
         environment("production", states | {"web": "awaiting-approval"}, *edges[:3], after="staging"),
         environment("staging", states, *edges, after="dev"),
+        order=("dev", "staging", "production"),
     )
+
+
+REGIONS = ("dev", "qa", "staging-eu", "staging-us", *(f"prod-eu-central-{number}" for number in range(1, 9)))
+
+
+def rollout(title: str = "Retry failed payments") -> Report:
+    """Return 12 current environments. The last six have yet to receive the commit `title`, which changes `web`."""
+    opened = PublicVersion(None, "a" * 40, "Open the shop")
+    new, old = PublicVersion(None, "b" * 40, title), PublicVersion(Mark.BEHIND, "a" * 40, "Open the shop")
+    versions = {name: {"api": opened, "web": new if name in REGIONS[:6] else old} for name in REGIONS}
+    sections = (environment(name, {"api": "current", "web": "current"}) for name in sorted(REGIONS))
+    return status(*sections, order=REGIONS, versions=versions)
 
 
 def large() -> Report:
@@ -56,6 +70,8 @@ def large() -> Report:
     names = [f"service-{number:03}" for number in range(1000)]
     edges = [(names[(number - 1) // 4], names[number]) for number in range(1, 1000)]
     states = dict.fromkeys(names, "current")
-    return status(
-        *(environment(f"region-{number}", states | {names[50 * number + 7]: "failed"}, *edges) for number in range(20))
-    )
+    sections = [
+        environment(f"region-{number}", states | {names[50 * number + 7]: "failed"}, *edges) for number in range(20)
+    ]
+    versions = dict.fromkeys(names, PublicVersion(None, "a" * 40, "Open the shop"))
+    return status(*sections, versions={each.environment: versions for each in sections})

@@ -18,7 +18,7 @@ from nyl.engine.model.results import (
 )
 from nyl.report.html.page import html_text
 from nyl.state.model.documents import Hold
-from tests.report.html.reports import NOW, environment, large, small, status
+from tests.report.html.reports import NOW, REGIONS, environment, large, rollout, small, status
 from tests.support.browser import chromium
 
 pytestmark = pytest.mark.tools
@@ -85,6 +85,28 @@ def test_html_in_names_and_reasons_stays_text_and_fits_a_phone(visit: Visit) -> 
     assert page.evaluate("document.documentElement.scrollWidth") == 375
 
 
+@pytest.mark.parametrize("width", [375, 1440])
+def test_versions_of_twelve_environments_scroll_inside_their_table(visit: Visit, width: int) -> None:
+    page = visit(rollout(MARKUP), viewport={"width": width, "height": 700})
+    assert visible(page, "#units thead th") == ["Unit", *REGIONS]
+    assert visible(page, "[data-unit=web] .origin") == [f"bbbbbbbb {MARKUP}"] * 6 + ["aaaaaaaa Open the shop"] * 6
+    assert page.locator("img, [onerror], main script").count() == 0
+    assert page.evaluate("document.documentElement.scrollWidth") == width
+    last = page.locator("[data-unit=web] td").last
+    last.evaluate("cell => cell.scrollIntoView({inline: 'end'})")
+    name, cell = page.locator("[data-unit=web] th").bounding_box(), last.bounding_box()
+    assert 0 < name["x"] + name["width"] <= cell["x"] < cell["x"] + cell["width"] <= width
+
+
+def test_filter_finds_marks_but_ignores_commit_titles(visit: Visit) -> None:
+    page = visit(rollout("Retry failed payments"))
+    page.fill("#filter", "behind")
+    assert visible(page, "#units th") == ["Unit", *REGIONS, "web"]
+    assert visible(page, "h3") == list(REGIONS[6:])
+    page.fill("#filter", "failed")
+    assert visible(page, "#units tbody th") == []
+
+
 def test_filter_selects_units_statuses_and_environments(visit: Visit) -> None:
     page = visit(small())
     for text, units in {"DATA": ["database"], "blocked": ["web"], "staging failed": [], "dev/seed": ["seed"]}.items():
@@ -149,7 +171,7 @@ def test_project_without_environments_has_a_page(visit: Visit) -> None:
 @pytest.mark.long
 def test_twenty_environments_with_a_thousand_units_stay_usable(visit: Visit) -> None:
     page = visit(large())
-    assert page.evaluate("document.querySelectorAll('*').length") < 35_000
+    assert page.evaluate("document.querySelectorAll('*').length") < 55_000
     assert page.evaluate("document.documentElement.scrollHeight") < 4000
     assert visible(page, "[aria-pressed=true] text") == ["service-007", "failed"]
     assert len(visible(page, "svg g")) <= 40

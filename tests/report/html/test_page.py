@@ -8,12 +8,13 @@ from nyl.cli.shared.local_commands import local_fix
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Location
 from nyl.engine.execution.reports.unit_warnings import condition_warnings
-from nyl.engine.model.activity import RecentRun
+from nyl.engine.model.activity import PublicVersion, RecentRun
 from nyl.engine.model.results import EnvironmentReport, UnitState
+from nyl.engine.model.versions import Mark
 from nyl.report.html import placement
 from nyl.report.html.page import html_text
 from tests.report.builders import section, unit, warning
-from tests.report.html.reports import NOW, environment, recorded, status
+from tests.report.html.reports import NOW, REGIONS, environment, recorded, rollout, status
 
 
 def test_outputs_details_and_error_messages_are_omitted() -> None:
@@ -65,9 +66,19 @@ def test_mass_failures_are_counted() -> None:
     assert "75 more" in page
 
 
-def test_unrelated_environments_follow_the_promotion_chain() -> None:
-    sections = [environment("dev", {}), environment("lab", {}), environment("production", {}, after="dev")]
-    assert [entry.environment for entry in placement.promotion_order(sections)] == ["dev", "production", "lab"]
+def test_an_environment_that_lags_is_not_only_called_current() -> None:
+    page = html_text(rollout())
+    cards = dict(re.findall("<h3>(.*?)</h3>(.*?)</div>", page, re.DOTALL))
+    assert list(cards) == list(REGIONS)
+    assert [name for name, heading in cards.items() if "1 unit behind" in heading] == list(REGIONS[6:])
+    assert page.count('current<b class="mark"> behind') == 6
+    assert re.findall('data-unit="(.*?)"', page) == ["web", "api"]
+
+
+def test_a_mark_does_not_repeat_the_status() -> None:
+    versions = {"db": PublicVersion(Mark.HELD, "a" * 40), "web": PublicVersion(Mark.ROLLED_BACK, "a" * 40)}
+    page = html_text(status(environment("dev", {"db": "held", "web": "held"}), versions={"dev": versions}))
+    assert re.findall('class="mark"> (.*?)<', page) == ["rolled back"]
 
 
 def test_environments_may_order_the_same_units_differently() -> None:

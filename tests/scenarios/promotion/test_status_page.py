@@ -26,7 +26,7 @@ def test_shallow_clone_fetches_the_history_of_all_environments_once(world: World
         trips[form] = len(git.round_trips())
         git.forget()
     page = path.read_text()
-    assert trips["html"] == trips["json"] + 1
+    assert trips["html"] == trips["json"] + 2  # the history of the states, and that of the source
     assert page.count("&lt;i&gt;reviewer") == page.count("&lt;b&gt;freeze") == 2
     for text in ("exit code 7", "nyl resume -e dev --unit database", "nyl state init -e new"):
         assert text in page

@@ -5,6 +5,8 @@ const MAX_TRACED = 40;
 const one = (selector) => document.querySelector(selector);
 const all = (selector, root = document) => [...root.querySelectorAll(selector)];
 const textOf = (element) => element.textContent.toLowerCase();
+// A commit's title is left out, or "failed" would find a unit whose last change was "Retry failed payments".
+const statusOf = (cell) => [...cell.childNodes].filter((node) => node.className !== "origin").map(textOf).join("");
 const show = (element, visible) => element.toggleAttribute("hidden", !visible);
 
 const environments = all("#environments article").map((card) => card.dataset.environment);
@@ -36,7 +38,7 @@ function filterMatrix(selected, matches, onlyAttention, limit) {
   const isPresent = (cell, index) => selected[index] && cell.className !== "absent";
   const matching = rows.filter((row) => row.cells.some((cell, index) =>
     isPresent(cell, index) && (!onlyAttention || "attention" in cell.dataset) &&
-    matches(`${row.text} ${environments[index]} ${textOf(cell)}`)));
+    matches(`${row.text} ${environments[index]} ${statusOf(cell)}`)));
   const [count, shown] = [matching.length, new Set(matching.slice(0, limit))];
   // Empty columns would push the matches off the screen.
   const columns = count === rows.length ? selected : selected.map((_, index) =>
