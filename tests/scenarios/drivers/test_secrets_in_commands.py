@@ -36,14 +36,19 @@ WITHOUT_UNIT_TOOLS = {
 
 MARK = b"cnry"
 """The start of every secret. The project's files are searched too, so they have it in two parts."""
-MORE_SECRETS = {"DATABASE": "postgres://app:cnry-in-url-12@db/app", "NYL_SECRET_ADMIN": "cnry-admin-63"}
-IMPORTED_ID = "cnry-imported-id-90"
+MORE_SECRETS = {
+    "DATABASE": "postgres://app:cnry-in-url-12@db/app",
+    "NYL_SECRET_ADMIN": "cnry-admin-63",
+    "NYL_SECRET_DOTENV": "HOST=db.example.test\nexport DB_PASSWORD='cnry-dotenv-48' # rotated in May\n",
+}
+TYPED = "cnry-typed-argument-90"
 TELL = """#!/bin/sh
 python3 tell.py
 token=$(echo cn''ry-obtained-41)
 echo "::add-mask::$token"
 login=${DATABASE#*app:}
-echo "$1: $WORD $PGPASSWORD $token ${login%@*}."
+eval "$DOTENV"
+echo "$1: $WORD $PGPASSWORD $token ${login%@*} $DB_PASSWORD $HOST."
 case $1 in plan | verify) printf -- '-TOKEN=cn''ry-previous-17\\n+TOKEN=%s\\n' "$token" ;; esac
 """
 PRODUCER = """
@@ -66,6 +71,10 @@ terraform {
 }
 variable "db" {}
 variable "dba" {}
+variable "pin" {
+  default   = ""
+  sensitive = true
+}
 data "terraform_remote_state" "db" {
   backend = "http"
   config  = { address = var.db }
@@ -87,7 +96,7 @@ MODULES = ("db v1 pw=***", "db.internal *** v1", "dba.internal *** v1")
 
 def told(*steps: str) -> list[str]:
     """Return the masked lines that `tell.sh` prints in these steps."""
-    return [f"{step}: *** *** *** ***." for step in steps]
+    return [f"{step}: *** *** *** *** *** db.example.test." for step in steps]
 
 
 def foreign_state(password: str) -> bytes:
@@ -127,8 +136,8 @@ class Search:
 
         printed = done.stdout + done.stderr
         assert [text for text in shows if text not in printed] == [], printed
-        # The tool echoes the ID that the operator has typed, but nyl must not write it anywhere.
-        texts = [printed.replace(IMPORTED_ID, "").encode(), *written(self.world.tmp)]
+        # The terminal may echo an ID or a value that the operator has typed, but nyl must not write it anywhere.
+        texts = [printed.replace(TYPED, "").encode(), *written(self.world.tmp)]
         leaks = [(secret, text) for secret in {MARK, *canaries()} for text in texts if secret in text]
         assert [line for secret, text in leaks for line in text.splitlines() if secret in line] == []
         assert not leaks
@@ -145,7 +154,7 @@ def world(world: World, server: StateServer) -> World:
     world.environ |= SECRETS | MORE_SECRETS
     world.environ["PATH"] = os.pathsep.join([str(tools.tofu().parent), world.environ["PATH"]])
     template(leaking(world)).write("tell.sh", TELL).write("version", "v1")
-    env = ENV | {"passthrough": [*ENV["passthrough"], "DATABASE"]}
+    env = {"passthrough": [*ENV["passthrough"], "DATABASE"], "secrets": ENV["secrets"] | {"DOTENV": "dotenv"}}
     files = ["tell.*", "version"]
 
     script = f"""./tell.sh command
@@ -183,7 +192,8 @@ def test_no_command_reveals_a_secret(world: World, server: StateServer) -> None:
     search.run("verify", "", [*told("verify", "prepare"), "db.internal *** v1", "-TOKEN=***"], exits=3)
 
     world.nyl("hold", "-e", "dev", "--unit", "app")
-    search.run("exec", f"--unit app -- import terraform_data.app {IMPORTED_ID} -no-color", told("prepare"), exits=3)
+    search.run("exec", f"--unit app -- import terraform_data.app {TYPED} -no-color", told("prepare"), exits=3)
+    search.run("exec", f"--unit app -- validate -var pin={TYPED} -var=pin={TYPED}", told("prepare"))
     server.hold("dev-app", ID="stale")
     search.run("force-unlock", "--unit app stale", told("prepare"))
     world.nyl("resume", "-e", "dev", "--unit", "app")
