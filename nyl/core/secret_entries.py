@@ -12,6 +12,9 @@ _NAME = re.compile(r"""(?<![\w.-])([\w.-]++)(?:"?[ \t]*=[ \t]*|:[ \t]+)""")
 """Matches `NAME=`, `"name" = ` and `name: `, also within a line, as in `db = { password = "..." }`."""
 _QUOTED = re.compile(r"""(["'`])((?:\\.|(?!\1)[^\\])*+)\1""", re.DOTALL)
 _SHELL_WORD = re.compile(r"""(?:'[^']*'|"(?:\\.|[^"\\])*+"|\\.|[^\s;'"\\])++""")
+_TOKEN = re.compile(r"[\w+/=.-]+")
+_LONGEST_UNQUOTED = 1000
+"""Limits every reading but a quoted string or a token, because a minified script has many entries in one long line."""
 _REST_OF_LINE = re.compile(r"[^\r\n]*")
 _VALUE_ENDS = (" #", "\t#", "#", ";", ",")
 """The start of a comment, or of the next entry in a connection string or a list."""
@@ -28,12 +31,15 @@ def entry_names(text: str) -> Iterator[tuple[str, int]]:
 
 def entry_readings(text: str, start: int) -> Iterator[str]:
     """Yield the values that programs may read at a position."""
-    if word := _SHELL_WORD.match(text, start):
+    if token := _TOKEN.match(text, start):
+        yield token[0]
+    limit = start + _LONGEST_UNQUOTED
+    if word := _SHELL_WORD.match(text, start, limit):
         yield from shlex.split(word[0])
     if quoted := _QUOTED.match(text, start):
         yield quoted[2]
         yield _ESCAPE.sub(lambda escape: escape[2] or _CONTROL_CHARACTERS.get(escape[1], escape[1]), quoted[2])
-    elif rest := _REST_OF_LINE.match(text, start):
+    elif rest := _REST_OF_LINE.match(text, start, limit):
         line = rest[0].lstrip("\"'`")  # The closing quote may be on a line that the text lacks.
         yield line
         yield from {line.partition(end)[0] for end in _VALUE_ENDS}

@@ -39,6 +39,7 @@ def test_the_value_that_a_shell_reads_is_masked(line):
         ("A=b\r\nDB_PASSWORD = quartz-4711\r\n", PASSWORD),
         ("\ufeffDB_PASS=quartz and 4711 # a comment", "quartz and 4711"),
         ("DB_PASS=quartz and #4711", "quartz and #4711"),
+        pytest.param("A=b\nTLS_KEY=" + "quartz/+" * 200, "quartz/+" * 200, id="long"),
         ("# DB_PASSWORD=quartz-4711", PASSWORD),
         ('region = "eu"\ndb_password   = "quartz-4711" // "old"', PASSWORD),
         ('db = { user = "app", "password" = "quartz-4711", token = "other-quartz" }', PASSWORD),
