@@ -1,10 +1,10 @@
-"""The order of the transitions that the two state refs received within one second."""
+"""The order of the two state refs' transitions, and those that belong to one unit."""
 
 import pytest
 
 from nyl.core.clock import Instant
 from nyl.state.model.commit_message import RUN_ID, TransitionRecord
-from nyl.state.storage.history import TransitionCommit, merge_transitions
+from nyl.state.storage.history import TransitionCommit, follow_unit, merge_transitions
 
 
 def commits(ref, names):
@@ -25,3 +25,26 @@ def commits(ref, names):
 def test_transitions_of_one_second_are_listed_newest_first(desired, observed, expected):
     merged = merge_transitions(commits("d", desired), commits("o", observed))
     assert [each.commit for each in merged] == expected.split()
+
+
+def transition(event):
+    """Return the commit of an execution, such as `a`, or of a rename, such as `a>b`."""
+    old, _, new = event.partition(">")
+    summary = {"moved": {old: new}} if new else {"units": {old: {"result": "executed"}}}
+    return TransitionCommit(event, Instant(0), "Dev", TransitionRecord(event, summary))
+
+
+@pytest.mark.parametrize(
+    ("newest_first", "unit", "expected"),
+    [
+        pytest.param("c b>c x b a>b a", "c", "c b>c b a>b a", id="two renames"),
+        pytest.param("a b>a b a>b a", "a", "a b>a b a>b a", id="a reverted rename"),
+        pytest.param("a b a>b a", "a", "a", id="a new unit reuses the name"),
+        pytest.param("a b a>b a", "b", "b a>b a", id="its old name is reused"),
+        pytest.param("c>a c a>b a", "a", "c>a c", id="a renamed unit reuses the name"),
+        pytest.param("a>c a a>b a", "a", "a>c a", id="the last unit that had the name"),
+    ],
+)
+def test_a_unit_is_followed_through_its_renames(newest_first, unit, expected):
+    found = follow_unit(map(transition, newest_first.split()), unit)
+    assert [each.transition.commit for each in found] == expected.split()
