@@ -9,17 +9,17 @@ from nyl.engine.model.unit_graph import UnitGraph
 from nyl.report.terminal import one_line
 
 
-class Mark(Struct, frozen=True):
+class Highlight(Struct, frozen=True):
     """A Mermaid class that highlights a unit."""
 
     name: str
     style: str
 
 
-_NO_MARKS: Mapping[str, Mark] = MappingProxyType({})
+_NO_MARKS: Mapping[str, Highlight] = MappingProxyType({})
 
 
-def mermaid_text(graph: UnitGraph, marks: Mapping[str, Mark] = _NO_MARKS) -> str:
+def mermaid_text(graph: UnitGraph, marks: Mapping[str, Highlight] = _NO_MARKS) -> str:
     """Return a flowchart with arrows from producers to consumers. Order-only dependencies are dotted."""
     ids = {name: f"n{number}" for number, name in enumerate(graph.nodes)}
     shapes = [f'    {ids[name]}["{_escaped_for_mermaid(name)}"]{_class(marks.get(name))}' for name in graph.nodes]
@@ -36,7 +36,7 @@ def dot_text(graph: UnitGraph) -> str:
     return "\n".join(["digraph nyl {", "  rankdir=LR;", "  node [shape=box];", *shapes, *arrows, "}", ""])
 
 
-def _class(mark: Mark | None) -> str:
+def _class(mark: Highlight | None) -> str:
     return f":::{mark.name}" if mark else ""
 
 

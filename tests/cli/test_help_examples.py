@@ -68,6 +68,10 @@ nyl status -e dev
 nyl status --report html:status.html  # exits 2
 nyl get environments -o json
 nyl get units -e dev
+nyl get versions
+nyl get versions -e prod
+nyl get versions -e staging -e prod
+nyl get versions 'data*'
 nyl get unit database -e dev --observed
 nyl get outputs -e dev
 nyl get output database/host -e dev

@@ -2,14 +2,18 @@
 
 import io
 
-from nyl.engine.model.versions import Mark, UnitVersions, Version, VersionTable
+from nyl.engine.model.versions import Mark, RunningVersion, VersionRow, VersionTable
 from nyl.report.terminal import formatting_for
 from nyl.report.versions import versions_text
 
-NEW = Version(None, 1, "1.2", "b" * 40, "Add search", releases={"shop/web": ("shop/web:1.2",), "shop/db": ("db:17",)})
-OLD = Version(Mark.FAILED, 2, "1.1", "a" * 40, "Add paging", releases={"shop/web": ("web:1.1",), "shop/db": ("db:17",)})
-TREE = UnitVersions("tree", True, {"staging": NEW, "prod": OLD})
-SAME = Version(None, 1, "cccccccc", "c" * 40, "Start")
+NEW = RunningVersion(
+    None, 1, "1.2", "b" * 40, "Add search", releases={"shop/web": ("shop/web:1.2",), "shop/db": ("db:17",)}
+)
+OLD = RunningVersion(
+    Mark.FAILED, 2, "1.1", "a" * 40, "Add paging", releases={"shop/web": ("web:1.1",), "shop/db": ("db:17",)}
+)
+TREE = VersionRow("tree", True, {"staging": NEW, "prod": OLD})
+SAME = RunningVersion(None, 1, "cccccccc", "c" * 40, "Start")
 
 
 class Terminal(io.StringIO):
@@ -18,7 +22,7 @@ class Terminal(io.StringIO):
 
 
 def quiet(name):
-    return UnitVersions(name, False, {"staging": SAME, "prod": SAME})
+    return VersionRow(name, False, {"staging": SAME, "prod": SAME})
 
 
 def lines(*rows, columns=80, stream=None, lists_all=False):
@@ -65,16 +69,16 @@ def test_only_a_terminal_counts_many_lines_without_a_difference():
 
 
 def test_one_environment_is_listed_whole():
-    rows = tuple(UnitVersions(f"unit-{index}", False, {"prod": SAME}) for index in range(40))
+    rows = tuple(VersionRow(f"unit-{index}", False, {"prod": SAME}) for index in range(40))
     with formatting_for(Terminal(), {"COLUMNS": "80"}):
         assert versions_text(VersionTable(("prod",), rows, True), lists_all=False).count("cccccccc") == 40
 
 
 def test_unreadable_manifests_are_not_shown_as_a_missing_release():
-    unread = Version(None, 1, "1.2", "b" * 40, releases=None)
-    assert "  shop/web  web:1.2  unknown" in lines(UnitVersions("tree", False, {"staging": NEW, "prod": unread}))
+    unread = RunningVersion(None, 1, "1.2", "b" * 40, releases=None)
+    assert "  shop/web  web:1.2  unknown" in lines(VersionRow("tree", False, {"staging": NEW, "prod": unread}))
 
 
 def test_control_characters_in_a_label_or_title_are_escaped():
-    version = Version(None, 1, "1\x1b[2J", "a" * 40, "Fix\x1b[2J")
-    assert "\x1b" not in "".join(lines(UnitVersions("api", True, {"prod": version})))
+    version = RunningVersion(None, 1, "1\x1b[2J", "a" * 40, "Fix\x1b[2J")
+    assert "\x1b" not in "".join(lines(VersionRow("api", True, {"prod": version})))

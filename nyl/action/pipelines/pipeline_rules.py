@@ -27,7 +27,7 @@ Reads = Mapping[str, Set[str]]
 """Pipeline -> the other pipelines that it reads from. Two pipelines can read from each other."""
 
 
-class Trigger(Enum):
+class WorkflowTrigger(Enum):
     """What started a run. A merge queue counts as a pull request."""
 
     PULL_REQUEST = auto()
@@ -115,11 +115,13 @@ def stall_cause(
     return None
 
 
-def select_pipelines(trigger: Trigger, subjects: Set[str], reads: Reads, progress_of: _ProgressOf) -> PipelineSelection:
+def select_pipelines(
+    trigger: WorkflowTrigger, subjects: Set[str], reads: Reads, progress_of: _ProgressOf
+) -> PipelineSelection:
     """Select a run's pipelines. `subjects` are those that its commit changes, or that its form lists."""
-    if trigger is Trigger.PULL_REQUEST:
+    if trigger is WorkflowTrigger.PULL_REQUEST:
         return _select_for_pull_request(subjects, reads, progress_of)
-    if trigger is Trigger.FORM:
+    if trigger is WorkflowTrigger.FORM:
         return _select_for_form(subjects, reads, progress_of)
     return _select_for_merge(subjects, reads, progress_of)
 

@@ -13,22 +13,22 @@ from nyl.state.storage.snapshot_reader import read_at_commits
 from nyl.state.store import StateStore
 
 
-class Progress(Struct, frozen=True):
+class CommitProgress(Struct, frozen=True):
     """How far an environment's commit is deployed. A unit that --unit has not selected may be in neither set."""
 
     current: frozenset[str]
     lagging: frozenset[str]
 
 
-def progress_of(store: StateStore, snapshot: StateSnapshot) -> Progress:
+def progress_of(store: StateStore, snapshot: StateSnapshot) -> CommitProgress:
     """Return the units that are up to date at the environment's commit, and those that have yet to deploy it."""
     record = snapshot.environment_record
     if record is None or snapshot.settled:
-        return Progress(frozenset(record.ownership if record else ()), frozenset())
+        return CommitProgress(frozenset(record.ownership if record else ()), frozenset())
     after_run = after_last_run(store, snapshot)
     results = last_results(store, after_run)
     lagging = frozenset(lagging_units(after_run, record, results))
-    return Progress(frozenset(record.ownership).intersection(results) - lagging, lagging)
+    return CommitProgress(frozenset(record.ownership).intersection(results) - lagging, lagging)
 
 
 def after_last_run(store: StateStore, snapshot: StateSnapshot) -> StateSnapshot:

@@ -8,17 +8,17 @@ from nyl.core.text import counted
 from nyl.engine.model.results import Finding, Result, UnitReport
 from nyl.engine.model.unit_graph import UnitGraph
 from nyl.report.findings import is_denied
-from nyl.report.graphs import Mark, mermaid_text
+from nyl.report.graphs import Highlight, mermaid_text
 from nyl.report.markdown.budget import Block, Part, Rank
 from nyl.report.markdown.escape import fence, html_code
 from nyl.report.markdown.listings import folded
 from nyl.report.markdown.outcomes import RUNNING, Outcome
 
 _MAX_DIAGRAM_UNITS = 60  # a larger diagram is hard to read
-_RUNS = Mark("runs", "fill:#dafbe1,stroke:#1a7f37,color:#1f2328")
-_WAITS = Mark("waits", "fill:#fff8c5,stroke:#9a6700,color:#1f2328")
-_FAILS = Mark("fails", "fill:#ffebe9,stroke:#cf222e,color:#1f2328")
-_LEAVES = Mark("leaves", "fill:#ffebe9,stroke:#cf222e,color:#1f2328,stroke-dasharray:4")
+_RUNS = Highlight("runs", "fill:#dafbe1,stroke:#1a7f37,color:#1f2328")
+_WAITS = Highlight("waits", "fill:#fff8c5,stroke:#9a6700,color:#1f2328")
+_FAILS = Highlight("fails", "fill:#ffebe9,stroke:#cf222e,color:#1f2328")
+_LEAVES = Highlight("leaves", "fill:#ffebe9,stroke:#cf222e,color:#1f2328,stroke-dasharray:4")
 _FAILED_VERDICTS = frozenset({Result.FAILED, Result.UNCERTAIN, Finding.ERROR, Result.DRIFTED})
 _LEGEND = "green: runs, yellow: waits, red: failed or leaves"
 
@@ -64,7 +64,7 @@ def _subgraph(graph: UnitGraph, names: set[str]) -> UnitGraph:
     return UnitGraph(graph.environment, tuple(node for node in graph.nodes if node in names), edges)
 
 
-def _mark(unit: UnitReport) -> Mark:
+def _mark(unit: UnitReport) -> Highlight:
     if unit.verdict in _FAILED_VERDICTS or is_denied(unit):
         return _FAILS
     return _RUNS if unit.verdict in RUNNING else _WAITS

@@ -9,7 +9,7 @@ from nyl.action.pipelines.pipeline_rules import (
     PipelineProgress,
     Stall,
     StallCause,
-    Trigger,
+    WorkflowTrigger,
     bypass_of,
     pipeline_reads,
     select_pipelines,
@@ -24,7 +24,7 @@ from tests.support.worlds.teams import PIPELINES, declare_teams
 from tests.support.worlds.world import World
 
 READS = {"platform": set(), "a": {"platform"}, "b": {"platform"}, "edge": {"b"}, "alone": set()}
-PULL_REQUEST, MERGE, FORM = Trigger
+PULL_REQUEST, MERGE, FORM = WorkflowTrigger
 
 
 def select(trigger, subjects, behind="", stalled="", reads=READS):
@@ -67,7 +67,7 @@ def test_selection(trigger, subjects, behind, stalled, included, omitted):
     assert {name: stall.environment for name, stall in selection.stalled.items()} == omitted
 
 
-@pytest.mark.parametrize("trigger", Trigger)
+@pytest.mark.parametrize("trigger", WorkflowTrigger)
 def test_pipelines_that_read_from_each_other_stay_together(trigger):
     assert select(trigger, "a", behind="a", stalled="b", reads={"a": {"b"}, "b": {"a"}}).included == {"a", "b"}
 

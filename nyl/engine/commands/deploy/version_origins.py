@@ -8,12 +8,12 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.prepare.history.origins import Deployment, Origin, Origins, find_origins
+from nyl.engine.prepare.history.origins import Origins, RecordedDeployment, VersionOrigin, find_origins
 from nyl.engine.prepare.states.states import States
 from nyl.engine.resolution.last_run import progress_of
 from nyl.engine.rules.rollbacks.unit_choice import PastVersion
-from nyl.engine.rules.versions.cells import Cell, cells_of
-from nyl.engine.rules.versions.equality import Deployed, group_versions
+from nyl.engine.rules.versions.cells import UnitCell, cells_of
+from nyl.engine.rules.versions.equality import DeployedCell, group_versions
 from nyl.engine.rules.versions.release_values import release_fields, values_at
 from nyl.state.model.documents import DesiredUnit
 from nyl.state.model.promotions import PromotionRecord
@@ -33,7 +33,7 @@ def with_origins(
     name = snapshot.environment
     units = {unit for version in versions for unit in version.documents}
     snapshots = {name: snapshot}
-    others: list[Cell] = []
+    others: list[UnitCell] = []
     for other, state in states.read_all(states.workspace.worktree.declared.values()).items():
         if other != name and not isinstance(state, NylError):
             store, snapshots[other] = state
@@ -47,7 +47,7 @@ def with_origins(
         (name, each, promotions[version.state_commit]) for version in versions for each in version.documents.values()
     ]
     deployments = {
-        _key(environment, document): Deployment(environment, document, release_fields([document]), records)
+        _key(environment, document): RecordedDeployment(environment, document, release_fields([document]), records)
         for environment, document, records in (*recorded, *past)
     }
     origins = find_origins(states.workspace, snapshots, deployments)
@@ -55,7 +55,7 @@ def with_origins(
 
 
 def _origins_of(
-    version: PastVersion, snapshot: StateSnapshot, others: Sequence[Cell], origins: Origins[_Key]
+    version: PastVersion, snapshot: StateSnapshot, others: Sequence[UnitCell], origins: Origins[_Key]
 ) -> Iterator[str]:
     """Yield the origins of the version's most recently changed unit."""
     own = {unit: origins.found.get(_key(snapshot.environment, each)) for unit, each in version.documents.items()}
@@ -65,7 +65,7 @@ def _origins_of(
     unit = max(known, key=lambda each: known[each].order)
     yield known[unit].commit
     document = version.documents[unit]
-    cell = Cell(snapshot, unit, frozenset(), document, None if document.hold else version.source_commit)
+    cell = UnitCell(snapshot, unit, frozenset(), document, None if document.hold else version.source_commit)
     for other in others:
         if other.unit != unit or other.success is None:
             continue
@@ -76,9 +76,9 @@ def _origins_of(
                 yield origin.commit
 
 
-def _deployed(cell: Cell, document: DesiredUnit, origin: Origin, fields: Sequence[str]) -> Deployed:
+def _deployed(cell: UnitCell, document: DesiredUnit, origin: VersionOrigin, fields: Sequence[str]) -> DeployedCell:
     values = values_at(document, fields)
-    return Deployed(cell, document, 0, origin.commit, origin.title, origin.order, values, releases=None)
+    return DeployedCell(cell, document, 0, origin.commit, origin.title, origin.order, values, releases=None)
 
 
 def _key(environment: str, document: DesiredUnit) -> _Key:

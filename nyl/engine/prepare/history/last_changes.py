@@ -18,8 +18,8 @@ from nyl.core.cache import CacheTable
 from nyl.core.diagnostics import NylError
 from nyl.engine.prepare.repository.content import MAIN, rooted
 from nyl.engine.prepare.repository.workspace import Workspace
-from nyl.git.commit_details import FileChange
-from nyl.git.origins import WINDOW, Changes, History
+from nyl.git.commit_details import BlobChange
+from nyl.git.origins import WINDOW, ChangeReader, DeployedHistory
 from nyl.project.loading.discovery import Project
 from nyl.project.loading.resource_files import SUFFIXES
 from nyl.project.units import UnitDocument
@@ -38,7 +38,7 @@ _BATCH = 100
 """How many commits' YAML files are in memory at once."""
 
 
-class Search(Struct, frozen=True):
+class ChangeSearch(Struct, frozen=True):
     """A recorded unit, and the commit at which the search starts."""
 
     commit: str
@@ -62,7 +62,9 @@ class LastChange(Struct, frozen=True, array_like=True):
     is_found: bool
 
 
-def last_changes(workspace: Workspace, history: History, searches: Mapping[str, Search]) -> dict[str, LastChange]:
+def last_changes(
+    workspace: Workspace, history: DeployedHistory, searches: Mapping[str, ChangeSearch]
+) -> dict[str, LastChange]:
     """Return the results of searches by their `key`. A search has none if the history that it needs is unavailable."""
     table = CacheTable[LastChange](workspace.cache, "last-changes", version=1, value_type=LastChange)
     results = table.get_many(searches)
@@ -78,17 +80,17 @@ def last_changes(workspace: Workspace, history: History, searches: Mapping[str, 
 class _Searcher:
     """Narrows all searches by files, then by documents, and then by values, so that each step fetches once."""
 
-    def __init__(self, workspace: Workspace, history: History, changes: Changes) -> None:
+    def __init__(self, workspace: Workspace, history: DeployedHistory, changes: ChangeReader) -> None:
         self._workspace = workspace
         self._project = workspace.worktree
         self._history = history
         self._changes = changes
         self._window = cache(history.window)
-        self._files: dict[str, dict[str, FileChange]] = {}
+        self._files: dict[str, dict[str, BlobChange]] = {}
         self._deleted: dict[str, list[str]] = {}
         self._edits: dict[str, DeclarationEdit] = {}
 
-    def run(self, searches: Mapping[str, Search]) -> dict[str, LastChange]:
+    def run(self, searches: Mapping[str, ChangeSearch]) -> dict[str, LastChange]:
         paths = {key: _input_paths(search, self._project.folder) for key, search in searches.items()}
         # Usually the deployed commit itself has changed the unit, and the commits before it need not be compared.
         self._read_files({search.commit for search in searches.values()})
@@ -127,7 +129,7 @@ class _Searcher:
             if deleted := [path for path, change in files.items() if change.new is None]:
                 self._deleted[commit] = deleted
 
-    def _without_file_changes(self, search: Search, paths: set[str]) -> list[str]:
+    def _without_file_changes(self, search: ChangeSearch, paths: set[str]) -> list[str]:
         """Return the start of the window. It also ends at a root commit, and at one whose changes are unknown."""
         commits = []
         for commit in self._window(search.commit):
@@ -140,7 +142,7 @@ class _Searcher:
         globs = _compiled(tuple(self._globs(search)))
         return list(takewhile(lambda commit: not any(map(globs.match_file, self._deleted.get(commit, ()))), commits))
 
-    def _globs(self, search: Search) -> Iterator[str]:
+    def _globs(self, search: ChangeSearch) -> Iterator[str]:
         yield from (f"/{pattern}" for pattern, blob in search.reads.items() if not blob)
         document = search.document
         driver = self._workspace.recorded_driver(document.unit)
@@ -166,7 +168,7 @@ class _Searcher:
                 config = contents.pop(self._project.config.file, (b"", b""))
                 self._edits[commit] = declaration_edit(contents.values(), config)
 
-    def _declaring_files(self, commit: str) -> dict[str, FileChange]:
+    def _declaring_files(self, commit: str) -> dict[str, BlobChange]:
         """Return the changed files that have declarations today, or that no longer exist and may have had some."""
         return {
             path: change
@@ -192,7 +194,7 @@ class _Searcher:
             documents.setdefault(document.name, []).append(document)
         return documents
 
-    def _declared(self, search: Search) -> Declared:
+    def _declared(self, search: ChangeSearch) -> Declared:
         unit = search.document.unit
         environment = self._project.environments.get(search.environments[0])
         has_namesakes = len(self._documents.get(unit.name, ())) > 1
@@ -213,7 +215,9 @@ class _Searcher:
     def _edits_environment(self, commits: Sequence[str], unit: Declared) -> bool:
         return any(self._edits[commit].edits_environment(unit) for commit in commits if commit in self._edits)
 
-    def _fields_read(self, searches: Mapping[str, Search], units: Mapping[str, Declared]) -> dict[str, set[Field]]:
+    def _fields_read(
+        self, searches: Mapping[str, ChangeSearch], units: Mapping[str, Declared]
+    ) -> dict[str, set[Field]]:
         """Return the fields that each unit's deployed document mentions, or all values if it was in another file."""
         files = {
             key: [
@@ -244,7 +248,7 @@ def _own_sources(document: DesiredUnit) -> set[str]:
     return {MAIN, *(field for field, source in sources if source.commit == document.source_commit)}
 
 
-def _input_paths(search: Search, folder: str) -> set[str]:
+def _input_paths(search: ChangeSearch, folder: str) -> set[str]:
     """Return the paths, from the repository root, of the unit's input files and of the files that it read."""
     sources = _own_sources(search.document)
     names = (file.path for file in search.document.inputs.files if file.source in sources and not file.unused)
@@ -257,7 +261,7 @@ def _compiled(globs: tuple[str, ...]) -> PathSpec[Pattern]:
     return PathSpec.from_lines("gitignore", globs)
 
 
-def _blob_ids(changes: Iterable[Mapping[str, FileChange]]) -> set[str]:
+def _blob_ids(changes: Iterable[Mapping[str, BlobChange]]) -> set[str]:
     return {oid for files in changes for change in files.values() for oid in (change.old, change.new) if oid}
 
 

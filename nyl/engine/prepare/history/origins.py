@@ -1,6 +1,7 @@
 """Find the *origin* of deployed units: the commit that introduced the version that each one runs.
 
-    origins = find_origins(workspace, snapshots, {("prod", "api"): Deployment("prod", document, ["/env/values/IMAGE"])})
+    api = RecordedDeployment("prod", document, ["/env/values/IMAGE"])
+    origins = find_origins(workspace, snapshots, {("prod", "api"): api})
     origins.found["prod", "api"].title    # "api: paging", although prod deployed it from "Fix a typo in the README"
 
 The origin is the last commit, at most 50 before the deployed one, that changed the unit or the *builder* of one of its
@@ -15,11 +16,11 @@ from msgspec import Struct
 
 from nyl.core import pointers
 from nyl.engine.model.references import is_reference
-from nyl.engine.prepare.history.last_changes import LastChange, Search, last_changes
+from nyl.engine.prepare.history.last_changes import ChangeSearch, LastChange, last_changes
 from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.rules.resources.attempts import last_success
-from nyl.git.origins import History, Order
+from nyl.git.origins import DeployedHistory, Order
 from nyl.git.worktree.snapshots import worktree_commit_of
 from nyl.state.model.documents import DesiredUnit
 from nyl.state.model.former_names import environment_names
@@ -27,7 +28,7 @@ from nyl.state.model.promotions import PromotionRecord
 from nyl.state.model.snapshot import StateSnapshot
 
 
-class Deployment(Struct, frozen=True):
+class RecordedDeployment(Struct, frozen=True):
     """A unit's recorded document in one environment."""
 
     environment: str
@@ -38,7 +39,7 @@ class Deployment(Struct, frozen=True):
     """For a past deployment, the records that the environment had then."""
 
 
-class Origin(Struct, frozen=True):
+class VersionOrigin(Struct, frozen=True):
     """The commit that introduced a version. A newer origin has a greater `order`."""
 
     commit: str
@@ -49,16 +50,16 @@ class Origin(Struct, frozen=True):
 class Origins[KeyT](Struct, frozen=True):
     """The origins of some deployments."""
 
-    found: Mapping[KeyT, Origin]
+    found: Mapping[KeyT, VersionOrigin]
     """Omits a deployment if the history that it needs is unavailable, or if it ran with --worktree."""
     is_complete: bool
     """False if some history is unavailable."""
-    history: History
+    history: DeployedHistory
     """`history.contains(tip, commit)` says whether an environment's commit includes a deployed commit."""
 
 
 def find_origins[KeyT](
-    workspace: Workspace, snapshots: Mapping[str, StateSnapshot], deployments: Mapping[KeyT, Deployment]
+    workspace: Workspace, snapshots: Mapping[str, StateSnapshot], deployments: Mapping[KeyT, RecordedDeployment]
 ) -> Origins[KeyT]:
     """Find origins under the caller's keys. `snapshots` has the states of the environments, including the builders'."""
     planner = _Planner(workspace, snapshots)
@@ -67,7 +68,9 @@ def find_origins[KeyT](
     records = (snapshot.environment_record for snapshot in snapshots.values())
     uncommitted = {each.document.source_commit for key, each in deployments.items() if key not in committed}
     tips = {record.source_commit for record in records if record} - uncommitted
-    history = History(SourceRemote(workspace).refs, tips, {step.commit for each in steps.values() for step in each})
+    history = DeployedHistory(
+        SourceRemote(workspace).refs, tips, {step.commit for each in steps.values() for step in each}
+    )
     results = last_changes(workspace, history, planner.searches)
     found = {}
     for key, deployment in committed.items():
@@ -76,7 +79,7 @@ def find_origins[KeyT](
         if len(known) == len(changes):
             newest = max(known, key=lambda change: (history.order(change.commit), change.is_found))
             commit = newest.commit if newest.is_found else deployment.document.source_commit
-            found[key] = Origin(commit, history.node(commit).title, history.order(commit))
+            found[key] = VersionOrigin(commit, history.node(commit).title, history.order(commit))
     return Origins(found, len(found) == len(committed) and all(tip in history for tip in tips), history)
 
 
@@ -91,7 +94,7 @@ class _Planner:
     """Collects the `searches` for deployments and their builders."""
 
     def __init__(self, workspace: Workspace, snapshots: Mapping[str, StateSnapshot]) -> None:
-        self.searches: dict[str, Search] = {}
+        self.searches: dict[str, ChangeSearch] = {}
         self._workspace = workspace
         self._snapshots = snapshots
         self._names = {
@@ -99,7 +102,7 @@ class _Planner:
         }
         self._renders_files: dict[tuple[str, str], bool] = {}
 
-    def steps(self, deployment: Deployment) -> Iterator[_Step]:
+    def steps(self, deployment: RecordedDeployment) -> Iterator[_Step]:
         document = deployment.document
         yield self._step(deployment.environment, document, document.source_commit)
         for field in deployment.release_fields:
@@ -110,7 +113,7 @@ class _Planner:
                 with suppress(KeyError):
                     yield from self._promoted_steps(deployment, field)
 
-    def _promoted_steps(self, deployment: Deployment, field: str) -> Iterator[_Step]:
+    def _promoted_steps(self, deployment: RecordedDeployment, field: str) -> Iterator[_Step]:
         """Raises KeyError if the field has no promoted value."""
         document = deployment.document
         written = pointers.get(document.spec, field)
@@ -146,7 +149,7 @@ class _Planner:
             return _Step(commit)
         observed = self._snapshots[environment].observed.get(document.unit.name)
         reads = observed.receipt.reads if observed and observed.receipt else {}
-        search = Search(commit, self._names[environment], document, reads)
+        search = ChangeSearch(commit, self._names[environment], document, reads)
         key = search.key
         self.searches[key] = search
         return _Step(commit, key)

@@ -39,7 +39,7 @@ class UnitSpec(Struct, frozen=True):
     text: str
 
 
-class Declarations(Struct, frozen=True):
+class FileDeclarations(Struct, frozen=True):
     """What one side of a commit declares in the documents that the commit edits."""
 
     units: Mapping[str, list[UnitSpec]]
@@ -69,8 +69,8 @@ class Declared(Struct, frozen=True):
 class DeclarationEdit(Struct, frozen=True):
     """The edited documents, before and after a commit."""
 
-    old: Declarations
-    new: Declarations
+    old: FileDeclarations
+    new: FileDeclarations
 
     def changes_unit(self, unit: Declared) -> bool:
         """Return whether the unit's spec, or the defaults of its kind, changed."""
@@ -98,7 +98,7 @@ def declaration_edit(files: Iterable[tuple[bytes, bytes]], config: tuple[bytes, 
     return DeclarationEdit(parse_declarations(old - new, config[0]), parse_declarations(new - old, config[1]))
 
 
-def parse_declarations(files: Iterable[bytes], config: bytes = b"") -> Declarations:
+def parse_declarations(files: Iterable[bytes], config: bytes = b"") -> FileDeclarations:
     """Parse the units, Environments and EnvironmentGroups in some files, and skip what is invalid."""
     units: dict[str, list[UnitSpec]] = {}
     environments, groups, unit_defaults = {}, {}, {}
@@ -117,7 +117,7 @@ def parse_declarations(files: Iterable[bytes], config: bytes = b"") -> Declarati
                 units.setdefault(unit.name, []).append(unit)
     with suppress(NylError, TypeError, ValueError):
         unit_defaults = dict(parse_toml(decode_toml(config, ""), "").get("units", {}))
-    return Declarations(units, environments, groups, unit_defaults)
+    return FileDeclarations(units, environments, groups, unit_defaults)
 
 
 def fields_read(template: str) -> set[Field]:
@@ -144,7 +144,7 @@ def _unit_spec(document: RawDocument) -> UnitSpec:
     return UnitSpec(metadata["name"], dict(metadata.get("labels", {})), text)
 
 
-def _settings(side: Declarations, unit: Declared) -> list[Mapping[str, Any]]:
+def _settings(side: FileDeclarations, unit: Declared) -> list[Mapping[str, Any]]:
     environments = [side.environments[name] for name in unit.environments if name in side.environments]
     return [*environments, *(side.groups[name] for name in unit.groups if name in side.groups)]
 

@@ -16,7 +16,7 @@ from nyl.state.model.lease import dead_runs
 from nyl.state.model.snapshot import StateSnapshot
 
 
-class Cell(Struct, frozen=True):
+class UnitCell(Struct, frozen=True):
     """A unit in one environment."""
 
     snapshot: StateSnapshot
@@ -36,7 +36,7 @@ class Cell(Struct, frozen=True):
         return observed.receipt if observed else None
 
 
-def cells_of(snapshot: StateSnapshot, current: Set[str], lagging: Set[str], now: Instant) -> Iterator[Cell]:
+def cells_of(snapshot: StateSnapshot, current: Set[str], lagging: Set[str], now: Instant) -> Iterator[UnitCell]:
     """Yield an environment's units. Its last run has left those in `current` up to date, and those in `lagging` not."""
     record = snapshot.environment_record
     failing = {name.partition("/")[0] for name in stored_failures(snapshot) if "/" in name}
@@ -66,7 +66,7 @@ def cells_of(snapshot: StateSnapshot, current: Set[str], lagging: Set[str], now:
             marks.add(unrecorded[unit])
         success = last_success(desired, observed) if desired else None
         current_at = record.source_commit if record and unit in current and not is_held else None
-        yield Cell(snapshot, unit, frozenset(marks), success, current_at)
+        yield UnitCell(snapshot, unit, frozenset(marks), success, current_at)
 
 
 def _unrecorded_marks(snapshot: StateSnapshot, now: Instant) -> dict[str, Mark]:

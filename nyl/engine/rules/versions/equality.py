@@ -14,7 +14,7 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from nyl.engine.rules.versions.cells import Cell
+from nyl.engine.rules.versions.cells import UnitCell
 from nyl.engine.rules.versions.release_values import comparable, image_name, short_value
 from nyl.state.model.documents import DesiredUnit
 
@@ -26,10 +26,10 @@ class SourceHistory(Protocol):
         """Return whether `commit` is known to be `tip` or one of its ancestors."""
 
 
-class Deployed(Struct, frozen=True, eq=False):
+class DeployedCell(Struct, frozen=True, eq=False):
     """A unit's last success in one environment."""
 
-    cell: Cell
+    cell: UnitCell
     document: DesiredUnit
     stage: int
     origin: str
@@ -48,13 +48,13 @@ class Deployed(Struct, frozen=True, eq=False):
         return self.cell.snapshot.environment
 
 
-type Group = Sequence[Deployed]
+type Group = Sequence[DeployedCell]
 """The deployments of one version."""
 
 
-def group_versions(deployments: Sequence[Deployed], history: SourceHistory) -> list[Group]:
+def group_versions(deployments: Sequence[DeployedCell], history: SourceHistory) -> list[Group]:
     """Group the equal deployments, in the order of their first environments."""
-    groups: list[list[Deployed]] = []
+    groups: list[list[DeployedCell]] = []
     for deployed in deployments:
         joined = None
         for group in list(groups):
@@ -74,7 +74,7 @@ def group_versions(deployments: Sequence[Deployed], history: SourceHistory) -> l
     return [*groups]
 
 
-def _is_equal(one: Deployed, other: Deployed, history: SourceHistory) -> bool:
+def _is_equal(one: DeployedCell, other: DeployedCell, history: SourceHistory) -> bool:
     if not _agree(one, other):
         return False
     if one.origin == other.origin or _were_current_together(one, other, history):
@@ -85,18 +85,18 @@ def _is_equal(one: Deployed, other: Deployed, history: SourceHistory) -> bool:
     return not has_other_build and (first.spec, first.inputs) == (second.spec, second.inputs)
 
 
-def _agree(one: Deployed, other: Deployed) -> bool:
+def _agree(one: DeployedCell, other: DeployedCell) -> bool:
     return _has_equal_values(one, other) and _has_equal_images(one, other) and _has_equal_files(one, other)
 
 
-def _has_equal_values(one: Deployed, other: Deployed) -> bool:
+def _has_equal_values(one: DeployedCell, other: DeployedCell) -> bool:
     if one.values == other.values:
         return True
     compared = (one.values.keys() & other.values.keys()) - _own_builds(one, other)
     return all(comparable(one.values[field]) == comparable(other.values[field]) for field in compared)
 
 
-def _has_equal_images(one: Deployed, other: Deployed) -> bool:
+def _has_equal_images(one: DeployedCell, other: DeployedCell) -> bool:
     """Compare the images that a Release has in both trees. A sidecar that only production has is configuration."""
     if not (one.releases and other.releases):
         return True
@@ -105,7 +105,7 @@ def _has_equal_images(one: Deployed, other: Deployed) -> bool:
     return all(first[key] == second[key] for key in first.keys() & second.keys())
 
 
-def _images(deployed: Deployed, builds: Collection[str]) -> dict[tuple[str, str], set[str]]:
+def _images(deployed: DeployedCell, builds: Collection[str]) -> dict[tuple[str, str], set[str]]:
     """Return the versions of each image, by Release and name. Omit the images that come from the fields `builds`."""
     built = {comparable(deployed.values[field]) for field in builds}
     versions = defaultdict[tuple[str, str], set[str]](set)
@@ -116,18 +116,18 @@ def _images(deployed: Deployed, builds: Collection[str]) -> dict[tuple[str, str]
     return versions
 
 
-def _own_builds(one: Deployed, other: Deployed) -> set[str]:
+def _own_builds(one: DeployedCell, other: DeployedCell) -> set[str]:
     """Return the values that each environment builds itself. Two builds of one commit can have different digests."""
     shared = one.values.keys() & other.values.keys()
     return {field for field in shared if _is_own_build(one, field) and _is_own_build(other, field)}
 
 
-def _is_own_build(deployed: Deployed, field: str) -> bool:
+def _is_own_build(deployed: DeployedCell, field: str) -> bool:
     producer = deployed.document.provenance.get(field)
     return producer is not None and producer.environment in (None, deployed.environment)
 
 
-def _has_equal_files(one: Deployed, other: Deployed) -> bool:
+def _has_equal_files(one: DeployedCell, other: DeployedCell) -> bool:
     """Compare only the files that both use, because `dev.tfvars` is no part of production's version."""
     first, second = one.document.inputs.files, other.document.inputs.files
     if first == second:
@@ -137,7 +137,7 @@ def _has_equal_files(one: Deployed, other: Deployed) -> bool:
     return all(digests.get((file.source, file.path), file.digest) == file.digest for file in used)
 
 
-def _were_current_together(one: Deployed, other: Deployed, history: SourceHistory) -> bool:
+def _were_current_together(one: DeployedCell, other: DeployedCell, history: SourceHistory) -> bool:
     """Each is up to date from its deployed commit to its environment's, so check whether these two ranges overlap."""
     if one.cell.current_at is None or other.cell.current_at is None:
         return False

@@ -7,7 +7,7 @@ from nyl.core.clock import Instant
 from nyl.engine.model.references import is_reference
 from nyl.engine.model.versions import Mark
 from nyl.engine.rules.rollbacks.history import rollback_promotions
-from nyl.engine.rules.versions.equality import Deployed, Group, SourceHistory
+from nyl.engine.rules.versions.equality import DeployedCell, Group, SourceHistory
 from nyl.state.model.promotions import PromotionRecord
 
 
@@ -16,12 +16,12 @@ def first_mark(marks: Collection[Mark]) -> Mark | None:
     return next(mark for mark in Mark if mark in marks) if marks else None
 
 
-def mark_of(deployed: Deployed, groups: Sequence[Group], history: SourceHistory) -> Mark | None:
+def mark_of(deployed: DeployedCell, groups: Sequence[Group], history: SourceHistory) -> Mark | None:
     """Return the mark of a deployment, which is in one of the `groups`."""
     return first_mark({*deployed.cell.marks, *_commit_marks(deployed, groups, history)})
 
 
-def _commit_marks(deployed: Deployed, groups: Sequence[Group], history: SourceHistory) -> Iterator[Mark]:
+def _commit_marks(deployed: DeployedCell, groups: Sequence[Group], history: SourceHistory) -> Iterator[Mark]:
     if _awaits_rollback(deployed, history):
         yield Mark.ROLLBACK_UNFINISHED
     if _is_restored(deployed):
@@ -32,7 +32,7 @@ def _commit_marks(deployed: Deployed, groups: Sequence[Group], history: SourceHi
         yield Mark.BEHIND
 
 
-def _awaits_rollback(deployed: Deployed, history: SourceHistory) -> bool:
+def _awaits_rollback(deployed: DeployedCell, history: SourceHistory) -> bool:
     """Return whether the rollback that has paused the environment has yet to restore a unit."""
     pause, marks = deployed.cell.snapshot.pause, deployed.cell.marks
     # After a hotfix, not all units are meant to run the restored commit.
@@ -43,7 +43,7 @@ def _awaits_rollback(deployed: Deployed, history: SourceHistory) -> bool:
     return Mark.WAITING in marks and not is_unchanged
 
 
-def _is_restored(deployed: Deployed) -> bool:
+def _is_restored(deployed: DeployedCell) -> bool:
     """Return whether a rollback of the whole environment has run the unit."""
     snapshot, receipt = deployed.cell.snapshot, deployed.cell.receipt
     assert receipt is not None
@@ -56,7 +56,7 @@ def _is_restored(deployed: Deployed) -> bool:
     )
 
 
-def _uses(deployed: Deployed, promotion: PromotionRecord) -> bool:
+def _uses(deployed: DeployedCell, promotion: PromotionRecord) -> bool:
     """Return whether a unit runs a promotion's commit, or one of its values."""
     document = deployed.document
     if document.source_commit == promotion.source_commit:
@@ -74,7 +74,7 @@ def _uses(deployed: Deployed, promotion: PromotionRecord) -> bool:
     return False
 
 
-def _is_hotfix(deployed: Deployed, groups: Sequence[Group]) -> bool:
+def _is_hotfix(deployed: DeployedCell, groups: Sequence[Group]) -> bool:
     """Return whether --source has deployed the unit. That stops mattering once other environments agree with it."""
     snapshot = deployed.cell.snapshot
     if snapshot.override is None or snapshot.override.source_commit != deployed.document.source_commit:
@@ -84,7 +84,7 @@ def _is_hotfix(deployed: Deployed, groups: Sequence[Group]) -> bool:
     return len(groups) > 1 or len(groups[0]) == 1
 
 
-def _is_behind(deployed: Deployed, groups: Sequence[Group]) -> bool:
+def _is_behind(deployed: DeployedCell, groups: Sequence[Group]) -> bool:
     """Return whether the same or an earlier stage runs a newer version."""
     if len(groups) == 1 or deployed.order is None:
         return False

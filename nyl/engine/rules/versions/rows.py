@@ -10,23 +10,23 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from fnmatch import fnmatchcase
 
 from nyl.core import pointers
-from nyl.engine.model.versions import Mark, UnitVersions, Version
-from nyl.engine.rules.versions.cells import Cell
-from nyl.engine.rules.versions.equality import Deployed, Group, SourceHistory, group_versions
+from nyl.engine.model.versions import Mark, RunningVersion, VersionRow
+from nyl.engine.rules.versions.cells import UnitCell
+from nyl.engine.rules.versions.equality import DeployedCell, Group, SourceHistory, group_versions
 from nyl.engine.rules.versions.labels import Unlabelled, labels
 from nyl.engine.rules.versions.marks import first_mark, mark_of
 
-type Row = Mapping[str, Cell]
+type Row = Mapping[str, UnitCell]
 """One unit's cells by environment."""
 
 
-def unit_rows(cells: Sequence[Cell], declared: Collection[str]) -> dict[str, Row]:
+def unit_rows(cells: Sequence[UnitCell], declared: Collection[str]) -> dict[str, Row]:
     """Join the cells by unit, in the order of the units' names. A renamed unit has one row, under its newest name."""
     documents = (cell.snapshot.desired.get(cell.unit) for cell in cells)
     renamed = [each for each in documents if each and each.former_names]
     renamed.sort(key=lambda each: len(each.former_names))
     newest_name = {old: each.unit.name for each in renamed for old in each.former_names}
-    rows = defaultdict[str, dict[str, Cell]](dict)
+    rows = defaultdict[str, dict[str, UnitCell]](dict)
     for cell in cells:
         name = newest_name.get(cell.unit, cell.unit)
         # Another unit may have taken the old name.
@@ -41,11 +41,11 @@ def matches(row: Row, pattern: str) -> bool:
 
 
 def compare(
-    row: Row, deployments: Sequence[Deployed], history: SourceHistory, mask: Callable[[str], str]
-) -> dict[str, Version]:
+    row: Row, deployments: Sequence[DeployedCell], history: SourceHistory, mask: Callable[[str], str]
+) -> dict[str, RunningVersion]:
     """Describe each of a row's cells. `deployments` has those with a success, and `mask` hides secrets."""
     undeployed = (name for name, cell in row.items() if cell.success is None)
-    versions = {name: Version(first_mark(row[name].marks) or Mark.WAITING) for name in undeployed}
+    versions = {name: RunningVersion(first_mark(row[name].marks) or Mark.WAITING) for name in undeployed}
     groups = group_versions(deployments, history)
     if not groups:
         return versions
@@ -55,7 +55,7 @@ def compare(
     unlabelled = [Unlabelled(number, oldest[each].origin, _masked_values(each, mask)) for number, each in numbered]
     for (number, each), shown, label in zip(numbered, unlabelled, labels(unlabelled), strict=True):
         assert each.cell.receipt is not None
-        versions[each.environment] = Version(
+        versions[each.environment] = RunningVersion(
             mark_of(each, groups, history),
             number,
             label,
@@ -69,21 +69,21 @@ def compare(
     return {name: versions[name] for name in row}
 
 
-def shown_row(unit: str, versions: Mapping[str, Version], environments: Collection[str]) -> UnitVersions:
+def shown_row(unit: str, versions: Mapping[str, RunningVersion], environments: Collection[str]) -> VersionRow:
     """Keep some columns of a row. It differs only if these do."""
     shown = {name: version for name, version in versions.items() if name in environments}
     numbers = {version.number for version in shown.values() if version.number is not None}
-    return UnitVersions(unit, len(numbers) > 1, shown)
+    return VersionRow(unit, len(numbers) > 1, shown)
 
 
-def _with_oldest_origins(group: Group) -> dict[Deployed, Deployed]:
+def _with_oldest_origins(group: Group) -> dict[DeployedCell, DeployedCell]:
     """Map each deployment to the equal one with the oldest origin, among those that use the same files.
 
     Production thus keeps its own origin if that has changed `prod.tfvars`, which may contain an image's tag.
     """
     if len({each.origin for each in group}) == 1:
         return dict.fromkeys(group, group[0])
-    by_files: dict[frozenset[str], Deployed] = {}
+    by_files: dict[frozenset[str], DeployedCell] = {}
     oldest = {}
     for each in sorted(group, key=lambda each: (each.order is None, each.order or ())):
         files = frozenset(file.path for file in each.document.inputs.files if not file.unused)
@@ -91,11 +91,11 @@ def _with_oldest_origins(group: Group) -> dict[Deployed, Deployed]:
     return oldest
 
 
-def _masked_values(deployed: Deployed, mask: Callable[[str], str]) -> dict[str, str]:
+def _masked_values(deployed: DeployedCell, mask: Callable[[str], str]) -> dict[str, str]:
     return {mask(pointers.field_path(field, "spec")): mask(value) for field, value in deployed.values.items()}
 
 
-def _masked_releases(deployed: Deployed, mask: Callable[[str], str]) -> dict[str, tuple[str, ...]] | None:
+def _masked_releases(deployed: DeployedCell, mask: Callable[[str], str]) -> dict[str, tuple[str, ...]] | None:
     if deployed.releases is None:
         return None
     return {mask(release): tuple(map(mask, images)) for release, images in deployed.releases.items()}

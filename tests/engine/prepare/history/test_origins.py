@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from nyl.core.clock import SystemClock
-from nyl.engine.prepare.history.origins import Deployment, find_origins
+from nyl.engine.prepare.history.origins import RecordedDeployment, find_origins
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.prepare.states.states import States
 from tests.support.worlds.declarations import command, from_unit, resource
@@ -17,7 +17,9 @@ def deployed(world, clone=None):
     """Return a workspace, and the arguments with which `find_origins` looks for every unit of `dev`."""
     workspace = Workspace.open(clone or world.root, world.environ, SystemClock(), lambda event: None)
     snapshots = States(workspace).snapshots(workspace.worktree.environments.values())
-    units = {name: Deployment("dev", each, ["/env/values/IMAGE"]) for name, each in snapshots["dev"].desired.items()}
+    units = {
+        name: RecordedDeployment("dev", each, ["/env/values/IMAGE"]) for name, each in snapshots["dev"].desired.items()
+    }
     return workspace, snapshots, units
 
 

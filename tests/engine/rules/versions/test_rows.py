@@ -5,8 +5,8 @@ from types import SimpleNamespace
 from nyl.core.clock import Instant
 from nyl.core.structs import replace
 from nyl.engine.model.versions import Mark
-from nyl.engine.rules.versions.cells import Cell
-from nyl.engine.rules.versions.equality import Deployed
+from nyl.engine.rules.versions.cells import UnitCell
+from nyl.engine.rules.versions.equality import DeployedCell
 from nyl.engine.rules.versions.rows import compare, matches, shown_row, unit_rows
 from nyl.state.model.documents import EnvironmentRecord, InputFile, InputRecord, Pause, SourceOverride
 from tests.engine.builders import NOW, RUN, desired, observed, provenance, receipt, snapshot
@@ -30,8 +30,8 @@ def deployed(stage, origin, values, *, current_at=None, spec=None, files=(), is_
     record = override and EnvironmentRecord(name, override.source_commit, ("db",), {}, override=override)
     result = observed("db", receipt(finished_at=facts.get("at", NOW)))
     state = replace(snapshot((document, result), environment_record=record), environment=name)
-    cell = Cell(state, "db", frozenset(facts.get("marks", ())), document, current_at)
-    return Deployed(cell, document, stage, origin, "Title", (ord(origin), 0), values, facts.get("releases", {}))
+    cell = UnitCell(state, "db", frozenset(facts.get("marks", ())), document, current_at)
+    return DeployedCell(cell, document, stage, origin, "Title", (ord(origin), 0), values, facts.get("releases", {}))
 
 
 def row(*stages, mask=str):
@@ -123,7 +123,7 @@ def test_a_row_differs_only_if_its_shown_columns_do():
 
 def named(environment, *documents):
     state = replace(snapshot(*((each, None) for each in documents)), environment=environment)
-    return [Cell(state, each.unit.name, frozenset(), each, None) for each in documents]
+    return [UnitCell(state, each.unit.name, frozenset(), each, None) for each in documents]
 
 
 def test_a_renamed_unit_has_one_row_that_any_of_its_names_matches():
