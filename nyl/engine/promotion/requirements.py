@@ -19,7 +19,8 @@ from nyl.core.clock import Instant, format_duration
 from nyl.core.sentences import Sentence, listed
 from nyl.engine.model.traits import traits_of
 from nyl.engine.promotion.states import Drift, SettledVersion, scope_label
-from nyl.engine.rules.advice.attestations import driver_retest_commands, pending_clause, rerun_advice
+from nyl.engine.rules.advice.attestations import driver_retest_commands, pending_clause, rerun_advice, retry_command
+from nyl.engine.rules.executions.retests import retriable_tests
 from nyl.engine.rules.promotions.attestation_status import document_reports, may_verify
 from nyl.engine.rules.promotions.versions import FailedAttestation, Rejection, RolledBack, soak_periods
 from nyl.project.resources import EvidenceLevel
@@ -112,6 +113,8 @@ def retest_fix(source: str, state: SettledVersion, rejections: Sequence[Rejectio
             commands.append(f"`nyl attest -e {source} --name {name} {pass_options}`")
         elif (unit := state.desired(scope)) and name in declared_names(unit.spec, external=True):
             commands.append(f"`nyl attest -e {source} --unit {scope} --name {name} {pass_options}`")
+        elif name in _retriable_tests(state, scope):
+            commands.append(Sentence(retry_command(source, scope)))
         else:
             may_have_verify_step = unit is None or may_verify(traits_of(unit.unit), unit.spec)
             # A rejected attestation can have a pass already: commit B fails, a rollback to commit A passes, and the
@@ -123,6 +126,14 @@ def retest_fix(source: str, state: SettledVersion, rejections: Sequence[Rejectio
                 rerun_hints += map(rerun_advice, document_reports([name], state.unit_attestations.get(scope)))
     notes = "".join(f" ({note})" for note in dict.fromkeys(rerun_hints) if note)
     return Sentence("once the tests pass, run ", listed(dict.fromkeys(commands)), notes)
+
+
+def _retriable_tests(state: SettledVersion, unit: str) -> tuple[str, ...]:
+    desired = state.desired(unit)
+    observed = state.observed(unit)
+    if desired is None or observed is None:
+        return ()
+    return retriable_tests(traits_of(desired.unit), desired.spec, state.unit_attestations.get(unit), observed.receipt)
 
 
 def _declared(state: SettledVersion) -> list[tuple[str, str]]:

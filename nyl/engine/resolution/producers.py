@@ -22,6 +22,7 @@ from nyl.engine.model.stops import Awaited
 from nyl.engine.prepare.units.units import CheckedUnit, needs_approval_to_rerun
 from nyl.engine.rules.advice.attestations import describe_unmet, preview_retest, unmet_remedy
 from nyl.engine.rules.executions.decision import Decision, DecisionStatus
+from nyl.engine.rules.executions.retests import retriable_tests
 from nyl.engine.rules.promotions.attestation_status import document_reports, may_verify
 from nyl.engine.rules.removal.lifecycle import is_requested_or_started, without_teardown_condition
 from nyl.engine.rules.resources.attempts import has_attempt
@@ -56,13 +57,16 @@ class ProducerReceipt(Struct, frozen=True):
     """False if `nyl verify` does not repeat its tests."""
     needs_approval: bool = False
     """Whether `--reapply` needs an approval to repeat its tests."""
+    retriable: tuple[str, ...] = ()
+    """The failed tests that `--unit` repeats."""
 
     def with_retest_options(self, unit: CheckedUnit) -> ProducerReceipt:
-        """Set `verifiable` and `needs_approval`, which select the command that a waiting consumer's warning prints."""
+        """Set the fields that select the command which a waiting consumer's warning prints."""
         if not unit.rendered.attestations:
             return self
         verifiable = may_verify(unit.traits, unit.rendered.spec)
-        return replace(self, verifiable=verifiable, needs_approval=needs_approval_to_rerun(unit))
+        retriable = retriable_tests(unit.traits, unit.rendered.spec, self.attestations, self.receipt)
+        return replace(self, verifiable=verifiable, needs_approval=needs_approval_to_rerun(unit), retriable=retriable)
 
     def value(self, reference: Reference) -> Any:
         """Return a reference's value. Raises NYL-VALUE-UNRESOLVED if the receipt does not contain it."""
@@ -227,6 +231,7 @@ def require_attestations(
     if not unmet:
         return producer
     unmet = [replace(each, verifiable=producer.verifiable, needs_approval=producer.needs_approval) for each in unmet]
+    unmet = [replace(each, is_retriable=each.name in producer.retriable) for each in unmet]
     warning_about = partial(_unmet_warning, environment, consumer, address, in_preview=producer_in_preview)
     return Unavailable("; ".join(describe_unmet(report, address) for report in unmet), tuple(map(warning_about, unmet)))
 

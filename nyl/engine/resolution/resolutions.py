@@ -55,6 +55,8 @@ class Resolution(Struct, frozen=True):
     """Whether a skipped unit has a failure that needs `nyl recover --retry` before it can run again."""
     retest: Retest | None = None
     """Set if the unit's test is outdated, and a reconcile of the whole environment would repeat it."""
+    retries_test: bool = False
+    """Whether the unit is ready only because a person has asked to repeat its failed test."""
     warnings: tuple[Diagnostic, ...] = ()
     moved: ProducerReceipt | None = None
     """For a unit that is skipped because it now belongs to another environment, its receipt there."""

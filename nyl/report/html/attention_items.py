@@ -35,7 +35,7 @@ from nyl.engine.model.results import (
     UnitState,
 )
 from nyl.engine.model.stops import END_EXCLUSION, Cause
-from nyl.engine.rules.advice.attestations import driver_retest_commands
+from nyl.engine.rules.advice.attestations import driver_retest_commands, retry_command
 from nyl.engine.rules.executions.rollback_holds import describe_rollback_hold, rollback_hold_fix
 from nyl.engine.rules.rollbacks.cautions import lacks_caution
 from nyl.report.facts import SHORT_ID_LENGTH, pending_state, person
@@ -227,6 +227,8 @@ def _attestation_items(
         uses_nyl_attest = attestation.external or not unit  # otherwise, the unit's driver runs the test
         if uses_nyl_attest:
             retest = f"`nyl attest {scope} --name {name} {pass_options}`"
+        elif attestation.is_retriable:
+            retest = Sentence(retry_command(environment, unit))
         else:
             retest = driver_retest_commands(
                 environment, unit, verifiable=attestation.verifiable, needs_approval=attestation.needs_approval

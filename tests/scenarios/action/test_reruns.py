@@ -1,4 +1,4 @@
-"""A person re-runs an old operation or promotion of the generated workflows."""
+"""A person re-runs a failed deployment, or an old operation or promotion, of the generated workflows."""
 
 import pytest
 
@@ -129,3 +129,45 @@ def test_a_teardown_step_can_be_retried_until_its_unit_is_recreated(world, runne
     refs = world.refs()
     assert "NYL-SOURCE-SUPERSEDED" in tear_down(attempt=3).step("run").summary
     assert world.refs() == refs
+
+
+def summary_of(job):
+    return "".join(step.summary for step in job.steps)
+
+
+def fail_a_test(world, github):
+    """Deploy `dev`, whose test fails and so stops `production`. The next test will pass."""
+    result = world.tmp / "result.json"
+    result.write_text('{"works": "fail"}')
+    world.environment().environment("production")
+    world.unit("smoke", script=f"cp {result} $NYL_ATTESTATIONS", attestations=[{"name": "works"}], idempotent=True)
+    world.nyl("init", "--github")
+    world.initialise("dev", "production")
+    assert not github.dispatch("nyl-reconcile"), github.log
+    assert world.ran() == ["smoke"]
+    result.write_text('{"works": "pass"}')
+    world.forget()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("jobs", ["all", "failed"])
+def test_a_rerun_repeats_a_failed_test_and_deploys_the_next_stage(world, github, jobs):
+    fail_a_test(world, github)
+    (failed,) = (job for job in github.jobs if job.failed)
+    assert "Re-run all jobs" in summary_of(failed)
+    first_attempt = len(github.jobs)
+
+    assert github.rerun(github.jobs.index(failed) if jobs == "failed" else 0), github.log
+    assert world.ran() == ["smoke", "smoke"]
+    if jobs == "all":
+        assert "its test failed in an earlier run" in summary_of(github.jobs[first_attempt])
+
+
+@pytest.mark.long
+def test_the_summary_of_a_reapply_has_its_result_and_then_the_new_status(world, github):
+    fail_a_test(world, github)
+    assert operate(github, "reapply", "smoke"), github.log
+    assert summary(github).startswith("## Reconcile of `dev`: 1 executed")
+    # The runner has only a stand-in for `nyl status`.
+    steps = [step.name for step in github.jobs[-1].steps if step.conclusion == "success"]
+    assert steps[-2:] == ["Run the operation", "Show the environment's status"]

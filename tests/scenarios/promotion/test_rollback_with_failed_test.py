@@ -17,6 +17,6 @@ def test_a_rollback_that_restored_every_unit_has_finished(world: World) -> None:
     status = world.nyl("status", "-e", "dev", exits=(2, 3))
 
     for text in (rollback.stdout + rollback.stderr, status.stdout + status.stderr, summary.read_text()):
-        assert "--unit smoke --reapply" in text
+        assert "--unit smoke --source" in text
         assert "has not finished" not in text
         assert "nyl rollback" not in text

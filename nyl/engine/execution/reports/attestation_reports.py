@@ -11,6 +11,7 @@ from nyl.engine.prepare.units.units import CheckedUnit, needs_approval_to_rerun
 from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.advice.attestations import failed_attestations, outdated_attestations
 from nyl.engine.rules.executions.decision import DecisionStatus
+from nyl.engine.rules.executions.retests import retriable_tests
 from nyl.engine.rules.promotions.attestation_status import declared_attestation_reports
 from nyl.engine.rules.runs.ledger import Ledger
 
@@ -27,12 +28,15 @@ class AttestationReports(Struct, frozen=True):
         unit = self.units.get(name)
         if unit is None or "attestations" not in unit.rendered.spec:
             return ()
-        reports = declared_attestation_reports(
-            unit.rendered.spec, self.ledger.attestations.document_of(name), unit.traits
-        )
+        document = self.ledger.attestations.document_of(name)
+        reports = declared_attestation_reports(unit.rendered.spec, document, unit.traits)
         is_due = self._is_due(name, reports)
         needs_approval = needs_approval_to_rerun(unit)
-        return tuple(replace(report, is_due=is_due, needs_approval=needs_approval) for report in reports)
+        retriable = retriable_tests(unit.traits, unit.rendered.spec, document, self.ledger.receipt_of(name))
+        return tuple(
+            replace(report, is_due=is_due, needs_approval=needs_approval, is_retriable=report.name in retriable)
+            for report in reports
+        )
 
     def failures(self, rows: Iterable[UnitReport]) -> set[tuple[str, str]]:
         """Return the unit and name of each failed attestation that `fail_on_failed_attestation` makes an error."""
@@ -51,7 +55,9 @@ class AttestationReports(Struct, frozen=True):
         if fails:
             errors = self.failures(attested)
         in_preview = self.ledger.snapshot.record.preview is not None
-        yield from failed_attestations(environment, (), attested, errors, in_preview=in_preview)
+        # A plan that retries a test names the failure as the unit's reason, and needs no advice to repeat the test.
+        unretried = [row for row in attested if not self.resolutions[row.unit].retries_test]
+        yield from failed_attestations(environment, (), unretried, errors, in_preview=in_preview)
         for row in attested:
             # A unit that has yet to run gets new results anyway, and its own stop says how to continue.
             if self.resolutions[row.unit].status is DecisionStatus.CURRENT:

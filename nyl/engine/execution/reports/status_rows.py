@@ -16,6 +16,7 @@ from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.executions.decision import DecisionStatus, is_uncertain
 from nyl.engine.rules.executions.drift import health_of
 from nyl.engine.rules.executions.exec_repairs import describe_repair, repair_of
+from nyl.engine.rules.executions.retests import retriable_tests
 from nyl.engine.rules.promotions.attestation_status import declared_attestation_reports, undeclared_reports
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.state.model.documents import ConditionState, ObservedUnit
@@ -116,4 +117,8 @@ def _status_attestations(unit: CheckedUnit, ledger: Ledger) -> tuple[Attestation
     attestations = ledger.attestations.document_of(unit.name)
     declared = declared_attestation_reports(unit.rendered.spec, attestations, unit.traits)
     reports = declared or undeclared_reports(ledger.observed_of(unit.name), ledger.snapshot)
-    return tuple(replace(report, needs_approval=needs_approval_to_rerun(unit)) for report in reports)
+    retriable = retriable_tests(unit.traits, unit.rendered.spec, attestations, ledger.receipt_of(unit.name))
+    return tuple(
+        replace(report, needs_approval=needs_approval_to_rerun(unit), is_retriable=report.name in retriable)
+        for report in reports
+    )

@@ -1,9 +1,9 @@
 """Warn about a failed or pending attestation, and say how to get a new result.
 
-If the test `qa` of `smoke` has failed, `failed_attestations` advises deploying a corrected version, or repeating the
-test. `retest_step` chooses the command for that: `nyl attest` if no driver reports the result (`external`),
-`nyl reconcile` if the next run repeats the test anyway (`is_due`), and otherwise `nyl verify` or --reapply. A
-driver may run its tests only during an execution, and then `nyl verify` reports no result.
+If the test `qa` of `smoke` has failed, `failed_attestations` advises repeating it. `retest_step` chooses the command
+for that: `nyl attest` if no driver reports the result (`external`), `nyl reconcile` if the next run repeats the test
+anyway (`is_due`), `nyl reconcile --unit smoke` if that suffices (`is_retriable`), and otherwise `nyl verify` or
+--reapply. A driver may run its tests only during an execution, and then `nyl verify` reports no result.
 
 A pass of `smoke` is *outdated* once its dependency `web` runs again. A reconcile can repeat the test by executing
 `smoke`, if that is safe (`idempotent`), needs no `approval`, and `smoke` depends on `web` with `rerun: true`.
@@ -13,7 +13,8 @@ from collections.abc import Collection, Iterable, Iterator
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
-from nyl.core.sentences import Phrase, Sentence, command, preview_command
+from nyl.core.sentences import CommandLine, Phrase, Sentence, command, preview_command
+from nyl.core.structs import replace
 from nyl.engine.model.results import AttestationReport, AttestationStatus, UnitReport
 from nyl.project.units import UnitAddress
 
@@ -56,6 +57,8 @@ def _failed_attestation_fix(environment: str, unit: str | None, report: Attestat
         return Sentence("run ", retest, ", which repeats the test")
     if in_preview:
         return preview_retest(environment, report.status)
+    if report.is_retriable:
+        return Sentence("to repeat the test, run ", retest)
     return Sentence("deploy a corrected version; to repeat the test without a change, run ", retest)
 
 
@@ -83,7 +86,14 @@ def retest_step(environment: str, unit: str | None, report: AttestationReport) -
         return f"`nyl attest -e {environment}{option} --name {report.name} --result pass`"
     if report.is_due:
         return Sentence(command("reconcile", environment))
+    if report.is_retriable:
+        return Sentence(retry_command(environment, unit))
     return driver_retest_commands(environment, unit, verifiable=report.verifiable, needs_approval=report.needs_approval)
+
+
+def retry_command(environment: str, unit: str) -> CommandLine:
+    """Return the command that repeats the failed test of an idempotent script."""
+    return replace(command("reconcile", environment, unit=unit), retries_test=True)
 
 
 def driver_retest_commands(environment: str, unit: str, *, verifiable: bool, needs_approval: bool = False) -> str:

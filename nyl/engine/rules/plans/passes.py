@@ -28,6 +28,7 @@ def remaining_request(
     environments = [section.environment for section in report.environments]
     finished = finished_units(report)
     failed = failed_units(report)
+    executed = {address for address, row in rows_by_address(report).items() if row.duration_ms is not None}
 
     def without_finished(options: Iterable[str]) -> tuple[str, ...]:
         return tuple(each for each in options if unit_option(each, environments) not in finished)
@@ -40,6 +41,7 @@ def remaining_request(
         deletions=replace(request.deletions, teardown_of=without_finished(request.deletions.teardown_of)),
         approval=_remaining_approvals(request.approval, report, dropped={*finished, *failed, *dropped_approvals}),
         failed_units=failed,
+        executed_units=request.executed_units | executed,
     )
 
 

@@ -72,8 +72,8 @@ class DeployedVersion(Struct, frozen=True):
     def _replaces_hotfix(self, hotfix: str, lines: Sequence[CommandLine]) -> bool:
         if self.is_in_source(hotfix):
             return False
-        # In a workflow, only a reapply is limited to its units.
-        if not all(line.has("reapply") for line in lines):
+        # In a workflow, only a reapply is limited to its units. The retry of a test becomes one.
+        if not all(line.has("reapply") or line.retries_test for line in lines):
             return True
         units = {unit for line in lines for unit in line.values("unit")}
         return not all(self.is_in_source(self.recorded[unit].source_commit) for unit in units & self.recorded.keys())

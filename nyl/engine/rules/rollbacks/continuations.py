@@ -39,7 +39,7 @@ class Continuation(Struct, frozen=True):
 
     def command(self, line: CommandLine) -> CommandLine:
         """Rewrite a plan or a reconcile of the environment, keeping the options that permit a change."""
-        if line.environments != self.line.environments or any(map(line.has, _OTHER_WORK)):
+        if line.environments != self.line.environments or line.retries_test or any(map(line.has, _OTHER_WORK)):
             return line
         if line.name == "plan":
             dry_run = replace(line, name="rollback", options=())
