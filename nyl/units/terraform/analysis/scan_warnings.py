@@ -113,7 +113,7 @@ def path_warnings(reads: FileReads, *, files_cover_unknown_paths: bool) -> Itera
     fix = "add the files that it can read to `spec.files`"
     if not files_cover_unknown_paths:  # the user has not applied that fix yet
         for location in reads.unbounded:
-            problem = "The path cannot be determined statically, so changing the file does not run the unit again."
+            problem = "The path cannot be determined statically, so nyl misses a file until it sees the unit read it."
             yield untracked_warning(location, problem, f"start the path with a fixed directory, or {fix}")
         for location in (error for module in reads.loaded.values() for error in module.syntax_errors):
             yield untracked_warning(
