@@ -80,6 +80,21 @@ def test_a_run_with_unit_says_nothing_about_the_other_units(world):
     assert [cell["number"] for cell in rows(world)["network"].values()] == [1, 2]
 
 
+def test_another_stage_s_configuration_leaves_production_equal_until_the_unit_changes(world):
+    for stage in STAGES:
+        world.environment(stage, values={"size": "small"})
+    world.unit("db", idempotent=True, arguments=["{{ values.size }}"]).initialise(*STAGES)
+    world.reconcile("-e", "staging", "-e", "prod")
+    world.environment("staging", values={"size": "large"}).commit()
+    world.reconcile("-e", "staging")
+    assert [cell["number"] for cell in rows(world)["db"].values()] == [1, 1]
+
+    world.unit("db", idempotent=True, arguments=["{{ values.size }}", "--backups"]).commit()
+    world.environment("staging", values={"size": "medium"}).commit()
+    world.reconcile("-e", "staging")
+    assert [mark for _, mark in cells(world, "db")] == [None, "behind"]
+
+
 @pytest.mark.long
 def test_a_failed_update_and_an_unfinished_rollback_name_what_still_runs(world):
     broken = world.tmp / "broken"

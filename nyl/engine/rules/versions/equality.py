@@ -4,12 +4,13 @@ Environments render a unit differently and deploy it from different commits, so 
 Two deployments are equal if they agree in the release values, images and files that both have, and one of these holds:
 
 * They have the same *origin*, the last commit that changed the unit.
-* Both were up to date at one commit.
+* Both were up to date at one commit, according to their states or to the source history.
 * Their specs and files are equal, as after a revert.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import permutations
 from typing import Protocol
 
 from msgspec import Struct
@@ -41,6 +42,8 @@ class DeployedCell(Struct, frozen=True, eq=False):
     """The release values by pointer. They are not masked."""
     releases: Mapping[str, tuple[str, ...]] | None
     """For a Kubernetes tree, each Release's images, or None if they are unknown. They are not masked either."""
+    unchanged_at: frozenset[str] = frozenset()
+    """The commits from `open_comparisons` up to which the source history has no change to the unit."""
 
     @property
     def environment(self) -> str:
@@ -74,15 +77,33 @@ def group_versions(deployments: Sequence[DeployedCell], history: SourceHistory) 
     return [*groups]
 
 
+def open_comparisons(deployments: Sequence[DeployedCell], history: SourceHistory) -> Iterator[tuple[DeployedCell, str]]:
+    """Yield a deployment and another one's later commit, if they are equal unless the unit has changed in between."""
+    if len({each.origin for each in deployments}) < 2:
+        return
+    for older, newer in permutations(deployments, 2):
+        commit = newer.document.source_commit
+        if older.origin == newer.origin or not history.contains(commit, older.document.source_commit):
+            continue
+        if _agree(older, newer) and not _has_other_build(older, newer) and not _is_equal(older, newer, history):
+            yield older, commit
+
+
 def _is_equal(one: DeployedCell, other: DeployedCell, history: SourceHistory) -> bool:
     if not _agree(one, other):
         return False
     if one.origin == other.origin or _were_current_together(one, other, history):
         return True
     # The builder's files are part of a version, so an equal spec says nothing about two different builds.
-    has_other_build = any(one.values[field] != other.values[field] for field in _own_builds(one, other))
+    if _has_other_build(one, other):
+        return False
     first, second = one.document, other.document
-    return not has_other_build and (first.spec, first.inputs) == (second.spec, second.inputs)
+    is_unchanged = first.source_commit in other.unchanged_at or second.source_commit in one.unchanged_at
+    return is_unchanged or (first.spec, first.inputs) == (second.spec, second.inputs)
+
+
+def _has_other_build(one: DeployedCell, other: DeployedCell) -> bool:
+    return any(one.values[field] != other.values[field] for field in _own_builds(one, other))
 
 
 def _agree(one: DeployedCell, other: DeployedCell) -> bool:

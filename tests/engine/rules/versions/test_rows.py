@@ -31,7 +31,17 @@ def deployed(stage, origin, values, *, current_at=None, spec=None, files=(), is_
     result = observed("db", receipt(finished_at=facts.get("at", NOW)))
     state = replace(snapshot((document, result), environment_record=record), environment=name)
     cell = UnitCell(state, "db", frozenset(facts.get("marks", ())), document, current_at)
-    return DeployedCell(cell, document, stage, origin, "Title", (ord(origin), 0), values, facts.get("releases", {}))
+    return DeployedCell(
+        cell,
+        document,
+        stage,
+        origin,
+        "Title",
+        (ord(origin), 0),
+        values,
+        facts.get("releases", {}),
+        facts.get("unchanged_at", ""),
+    )
 
 
 def row(*stages, mask=str):
@@ -50,6 +60,7 @@ def texts(*stages):
         "two origins": (ran("b"), ran("a"), False),
         "current at one commit": (ran("b", current_at="c"), ran("a", current_at="b"), True),
         "current only before the other's change": (ran("b", current_at="c"), ran("a", current_at="a"), False),
+        "unchanged up to the other's commit": (ran("b"), ran("a", unchanged_at="b"), True),
         "a revert": (ran("c", spec="same"), ran("a", spec="same"), True),
         "two pinned tags": (ran("a", "web:2"), ran("a", "web:1"), False),
         "two registries": (ran("a", "eu.example.com/web:1"), ran("a", "us.example.com/web:1"), True),
