@@ -146,6 +146,14 @@ def test_approve_all_does_not_cover_a_unit_that_began_to_wait(result, is_kept):
     assert next_request(row("web", result), approval=ApprovalChoice(everything=True)).approval.everything is is_kept
 
 
+def test_a_later_pass_retries_no_test_that_has_just_run():
+    rows = (row("smoke", Result.EXECUTED, duration_ms=1), row("web", Result.CURRENT))
+    assert next_request(*rows, executed_units=frozenset({("dev", "api")})).executed_units == {
+        ("dev", "api"),
+        ("dev", "smoke"),
+    }
+
+
 @pytest.mark.parametrize(("reapply", "units"), [(True, ("db",)), (False, ("web", "db"))])
 def test_a_unit_is_reapplied_once(reapply, units):
     assert next_request(row("web", Result.EXECUTED), units=("web", "db"), reapply=reapply).units == units
