@@ -84,7 +84,7 @@ def test_a_failed_test_is_not_green_even_if_it_only_warns(world: World) -> None:
     world.nyl("preview", "up", "pr-1", "--template", "review")
     world.nyl("status", "--report", f"html:{world.tmp}/status.html")
     sections = dict(re.findall(r'<section id="(\w+)">(.*?)</section>', (world.tmp / "status.html").read_text(), re.S))
-    assert '<h3>dev</h3> <span class="bad">failing' in sections["environments"]
+    assert '<h3>dev</h3> <span><span class="bad">failing' in sections["environments"]
     assert '<td class="bad" data-attention>failing' in sections["units"]
     assert re.search('class="bad"[^\n]*>smoke</text>', sections["dependencies"])
     assert re.findall(r'class="(\w+)">1 (\w+)', sections["runs"]) == [("bad", "failing"), ("ok", "executed")]
