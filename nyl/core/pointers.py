@@ -2,9 +2,13 @@
 
 import json
 import re
+from functools import lru_cache
 from typing import Any
 
 lazy from jsonpointer import JsonPointer, JsonPointerException
+
+_CACHED_POINTERS = 1024
+"""Units and environments repeat the same few pointers."""
 
 
 def join(parent: str, *keys: str | int) -> str:
@@ -12,6 +16,7 @@ def join(parent: str, *keys: str | int) -> str:
     return parent + "".join("/" + str(key).replace("~", "~0").replace("/", "~1") for key in keys)
 
 
+@lru_cache(maxsize=_CACHED_POINTERS)
 def field_path(pointer: str, root: str = "") -> str:
     """Format a pointer for messages: `/env/STAGE` below the root `spec` is `spec.env.STAGE`.
 
@@ -40,6 +45,7 @@ def with_parents(pointer: str) -> list[str]:
     return ["/".join(tokens[:length]) for length in range(1, len(tokens) + 1)]
 
 
+@lru_cache(maxsize=_CACHED_POINTERS)
 def split(pointer: str) -> tuple[str, ...]:
     """Return a pointer's unescaped tokens. Raises ValueError if it is malformed."""
     try:

@@ -7,6 +7,7 @@ import json
 from collections.abc import Mapping, Sequence
 from dataclasses import fields, is_dataclass
 from enum import Enum
+from functools import cache
 from typing import Any
 
 from nyl.core.clock import Instant
@@ -26,6 +27,8 @@ def listing_text(items: Sequence[Any], nothing: str) -> str:
 
 def plain_data(value: Any) -> Any:
     """Convert a value to JSON data: records to camelCase objects, enums and instants to strings."""
+    if value is None or type(value) in (str, int, bool):  # Most values are, and the checks below are slow.
+        return value
     if (record := field_values(value)) is not None and not isinstance(value, Instant):
         return {_camel(name): plain_data(item) for name, item in record.items()}
     if isinstance(value, Enum):
@@ -60,6 +63,7 @@ def _cell(value: Any) -> str:
     return json.dumps(plain, ensure_ascii=False)
 
 
+@cache
 def _camel(name: str) -> str:
     first, *rest = name.split("_")
     return first + "".join(word.capitalize() for word in rest)

@@ -35,7 +35,8 @@ def show[ResultT](
     def act(workspace: Workspace) -> Report:
         result = find(workspace)
         results.append(result)
-        return Report(ReportKind.OPERATION, operation=operation, details=plain_data(as_details(result)))
+        details = plain_data(as_details(result)) if output == Form.JSON else {}
+        return Report(ReportKind.OPERATION, operation=operation, details=details)
 
     view = View(Form(output), as_text=lambda _report: "".join(map(as_text, results)))
     return run_operation(act, ReportKind.OPERATION, view, operation)

@@ -5,6 +5,7 @@ value of the Environment that this document mentions. Only first parents are sea
 as one commit. A result never becomes outdated, and is cached.
 """
 
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cache, cached_property
@@ -29,13 +30,14 @@ lazy from nyl.engine.rules.commits.declaration_edits import (
     DeclarationEdit,
     Declared,
     Field,
+    UnitSpec,
     declaration_edit,
     fields_read,
-    parse_declarations,
+    unit_specs,
 )
 
 _BATCH = 100
-"""How many commits' YAML files are in memory at once."""
+"""How many commits' declarations are in memory at once."""
 
 
 class ChangeSearch(Struct, frozen=True):
@@ -118,8 +120,7 @@ class _Searcher:
         if unchanged_count == len(window):
             return LastChange(window[-1], is_found=False) if unchanged_count > WINDOW else None
         commit = window[unchanged_count]
-        is_root = not self._history.node(commit).parents
-        return LastChange(commit, is_found=True) if is_root or commit in self._files else None
+        return LastChange(commit, is_found=True) if commit in self._files or self._history.is_root(commit) else None
 
     # Input files
 
@@ -229,8 +230,13 @@ class _Searcher:
         }
         oids = self._changes.blob_ids({file for listed in files.values() for file in listed})
         self._changes.fetch_blobs(set(oids.values()))
-        blobs = self._changes.read_blobs(oids.values())
-        parsed = {oid: parse_declarations([data]).units for oid, data in blobs.items()}
+        wanted = defaultdict[str, set[str]](set)
+        for key, unit in units.items():
+            for file in oids.keys() & files[key]:
+                wanted[oids[file]].update(unit.names)
+        parsed: dict[str, Mapping[str, list[UnitSpec]]] = {}
+        for batch in batched(wanted, _BATCH, strict=False):
+            parsed |= {oid: unit_specs(data, wanted[oid]) for oid, data in self._changes.read_blobs(batch).items()}
         fields: dict[str, set[Field]] = {}
         for key, unit in units.items():
             texts = [text for file in files[key] if file in oids for text in unit.specs_in(parsed[oids[file]])]

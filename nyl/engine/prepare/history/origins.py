@@ -72,14 +72,15 @@ def find_origins[KeyT](
         SourceRemote(workspace).refs, tips, {step.commit for each in steps.values() for step in each}
     )
     results = last_changes(workspace, history, planner.searches)
-    found = {}
+    commits = {}
     for key, deployment in committed.items():
         changes = [results.get(step.search) if step.search else LastChange(step.commit, True) for step in steps[key]]
         known = [change for change in changes if change and change.commit in history]
         if len(known) == len(changes):
             newest = max(known, key=lambda change: (history.order(change.commit), change.is_found))
-            commit = newest.commit if newest.is_found else deployment.document.source_commit
-            found[key] = VersionOrigin(commit, history.node(commit).title, history.order(commit))
+            commits[key] = newest.commit if newest.is_found else deployment.document.source_commit
+    titles = history.titles(set(commits.values()))
+    found = {key: VersionOrigin(commit, titles[commit], history.order(commit)) for key, commit in commits.items()}
     return Origins(found, len(found) == len(committed) and all(tip in history for tip in tips), history)
 
 
@@ -109,7 +110,7 @@ class _Planner:
             if source := document.provenance.get(field):
                 environment = source.environment or deployment.environment
                 yield self._builder_step(environment, source.unit, source.execution_key, document.source_commit)
-            else:
+            elif self._snapshots[deployment.environment].promotions or deployment.promotions:
                 with suppress(KeyError):
                     yield from self._promoted_steps(deployment, field)
 

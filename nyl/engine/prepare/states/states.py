@@ -157,6 +157,14 @@ class States(Struct, dict=True):
     def read_all(self, environments: Iterable[Environment]) -> dict[str, ReadState | NylError]:
         """Read states like `read`, with at most one fetch per repository. Uninitialized ones are omitted."""
         self.batch_all()
+        return self._read_each(environments)
+
+    def read_batch(self, environments: Mapping[str, Environment]) -> dict[str, ReadState | NylError]:
+        """Like `read_all`, but fetch no other states. A shallow clone then needs no depth, which slows the server."""
+        self.set_batch(environments)
+        return self._read_each(environments.values())
+
+    def _read_each(self, environments: Iterable[Environment]) -> dict[str, ReadState | NylError]:
         found: dict[str, ReadState | NylError] = {}
         for environment in environments:
             try:

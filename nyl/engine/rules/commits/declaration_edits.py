@@ -24,6 +24,7 @@ from nyl.project.toml_reader import decode_toml, parse_toml
 type Field = tuple[str, ...]
 """The keys that lead to a field of an Environment, such as `("spec", "values", "api", "tag")`."""
 
+_SEPARATOR = b"\n---"
 _TAG = re.compile(r"\{\{.*?\}\}|\{%.*?%\}", re.DOTALL)
 _KEY = re.compile(r"""(?:\.get\(|\[)\s*["']([^"']+)["']\s*[\]),]|\.([^\W\d]\w*+)(?!\()""")
 """Captures `tag` in `.get("tag")`, `["tag"]` and `.tag`, but not the method in `.items()`."""
@@ -92,13 +93,19 @@ def declaration_edit(files: Iterable[tuple[bytes, bytes]], config: tuple[bytes, 
     """Compare the old and new contents of a commit's YAML and JSON files, and of its nyl.toml."""
     old, new = set[bytes](), set[bytes]()
     for old_data, new_data in files:
-        old.update(old_data.split(b"\n---\n"))
-        new.update(new_data.split(b"\n---\n"))
+        old.update(old_data.split(_SEPARATOR))
+        new.update(new_data.split(_SEPARATOR))
     # Only the parts that differ are parsed, because one file may declare a thousand units.
-    return DeclarationEdit(parse_declarations(old - new, config[0]), parse_declarations(new - old, config[1]))
+    return DeclarationEdit(_declarations(old - new, config[0]), _declarations(new - old, config[1]))
 
 
-def parse_declarations(files: Iterable[bytes], config: bytes = b"") -> FileDeclarations:
+def unit_specs(data: bytes, names: Collection[str]) -> Mapping[str, list[UnitSpec]]:
+    """Return a file's units by name, but skip the documents that mention none of `names`."""
+    parts = data.split(_SEPARATOR)
+    return _declarations({part for name in map(str.encode, names) for part in parts if name in part}, b"").units
+
+
+def _declarations(files: Iterable[bytes], config: bytes) -> FileDeclarations:
     """Parse the units, Environments and EnvironmentGroups in some files, and skip what is invalid."""
     units: dict[str, list[UnitSpec]] = {}
     environments, groups, unit_defaults = {}, {}, {}

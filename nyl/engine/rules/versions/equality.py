@@ -83,9 +83,10 @@ def open_comparisons(deployments: Sequence[DeployedCell], history: SourceHistory
         return
     for older, newer in permutations(deployments, 2):
         commit = newer.document.source_commit
-        if older.origin == newer.origin or not history.contains(commit, older.document.source_commit):
+        if older.origin == newer.origin or not _agree(older, newer) or _has_other_build(older, newer):
             continue
-        if _agree(older, newer) and not _has_other_build(older, newer) and not _is_equal(older, newer, history):
+        # The ancestry comes last, because it walks the history once for each deployed commit.
+        if not _is_equal(older, newer, history) and history.contains(commit, older.document.source_commit):
             yield older, commit
 
 

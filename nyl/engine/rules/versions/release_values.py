@@ -103,7 +103,7 @@ def _image(value: str) -> re.Match[str] | None:
 
 def _fields(written: object, resolved: object, pointer: str, skipped: Collection[str]) -> Iterator[str]:
     """Search the resolved spec, because a driver can add fields. Only the written one shows the references."""
-    if is_reference(written):
+    if isinstance(written, dict) and is_reference(written):  # The first check is faster, and most values fail it.
         source = written.get("fromUnit", {})
         names = (pointer, str(source.get("output", "")))
         if "fromPromotion" in written or "artifact" in source or any(map(_is_version_name, names)):
@@ -111,7 +111,7 @@ def _fields(written: object, resolved: object, pointer: str, skipped: Collection
     elif isinstance(resolved, dict | list):
         written_items = _items(written)
         for key, item in _items(resolved).items():
-            if (child := pointers.join(pointer, key)) not in skipped:
+            if (child := _child_pointer(pointer, key)) not in skipped:
                 yield from _fields(written_items.get(key), item, child, skipped)
     elif type(resolved) in (str, int, float) and _is_version_name(pointer):  # not a switch such as `requireDigest`
         yield pointer
@@ -121,6 +121,11 @@ def _items(value: object) -> Mapping[str | int, object]:
     if isinstance(value, list):
         return dict(enumerate(value))
     return value if isinstance(value, dict) else {}
+
+
+@cache
+def _child_pointer(pointer: str, key: str | int) -> str:
+    return pointers.join(pointer, key)
 
 
 @cache

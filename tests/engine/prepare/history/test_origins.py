@@ -42,8 +42,8 @@ def shared_file(**words):
     return "---\n".join(documents)
 
 
-def add_empty_commits(world, count):
-    commit = "commit refs/heads/main\ncommitter A <a@example.com> 1700000000 +0000\ndata 5\nOther\n"
+def add_empty_commits(world, count, time=1700000000):
+    commit = f"commit refs/heads/main\ncommitter A <a@example.com> {time} +0000\ndata 5\nOther\n"
     world.git("fast-import", "--quiet", stdin=f"{commit}from refs/heads/main^0\n{commit * (count - 1)}")
 
 
@@ -129,3 +129,13 @@ def test_a_commit_that_was_pushed_away_affects_no_other_unit(world):
     world.git("push", "-qf", "origin", "HEAD:refs/heads/main")
     world.git("gc", "-q", "--prune=now", cwd=world.origin)
     assert titles(world, shallow_clone(world)) == {"web": "Release web"}
+
+
+def test_a_shallow_clone_counts_a_deployment_from_before_its_history_as_an_ancestor(world):
+    world.environment().unit("web").initialise().reconcile()
+    deployed_from = world.git("rev-parse", "HEAD")
+    add_empty_commits(world, 2500, time=int(world.git("log", "-1", "--format=%ct")) + 1)
+    deploy_from_typo(world.unit("db"))
+    tip = world.git("rev-parse", "HEAD")
+    history = find_origins(*deployed(world, shallow_clone(world))).history
+    assert (history.contains(tip, deployed_from), history.contains(deployed_from, tip)) == (True, False)
