@@ -35,6 +35,6 @@ def watched_workdir(program: str, unit: ResolvedUnit, context: ExecutionContext,
         with open_workdir(program, unit, context, replace(how, recording=recording)) as workdir:
             with following_copies(workdir.terragrunt, recording) if workdir.terragrunt else nullcontext():
                 yield workdir
-            used = set[str]() if is_remote_plan(workdir.plan_file) else recording.take()
+            used = () if is_remote_plan(workdir.plan_file) else recording.take()
         recording.take()  # The cleanup's reads are nyl's own.
-        recording.update(path for path in built | used if not f"/{path}".endswith(_TOOL_FILES))
+        recording.update(path for path in (*built, *used) if not f"/{path}".endswith(_TOOL_FILES))

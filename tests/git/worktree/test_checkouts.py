@@ -229,7 +229,7 @@ def test_one_watch_reports_the_reads_of_each_use(checkouts: Checkouts) -> None:
         assert checkouts.slot.watch_reads() is watch
         with watch.recording() as read:
             (checkouts.tree / path).read_bytes()
-        assert read.paths == {path}
+        assert read.paths == {path: 1}
 
 
 @pytest.mark.linux
@@ -243,7 +243,7 @@ def test_more_reads_than_the_kernel_queues_are_recorded(checkouts: Checkouts) ->
                 (checkouts.tree / ("run.sh", "README.md")[number % 2]).read_bytes()
             time.sleep(0.2)  # The thread needs its turn even on a busy machine.
         (checkouts.tree / "a/one").read_bytes()
-    assert read.paths == {"run.sh", "README.md", "a/one"}
+    assert read.paths.keys() == {"run.sh", "README.md", "a/one"}
 
 
 @pytest.mark.parametrize("spare", [0, 1])

@@ -8,8 +8,9 @@ Those files do not count, because `dependsOn` decides whether the unit runs afte
 """
 
 import posixpath
+from collections import Counter
 from collections.abc import Collection, Iterator, Sequence, Set
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from nyl.git.worktree.inotify import Recording, watch_reads
@@ -22,7 +23,7 @@ from nyl.units.terraform.terragrunt.session import TerragruntSession
 @contextmanager
 def following_copies(session: TerragruntSession, recording: Recording) -> Iterator[None]:
     """Leave only the files that the unit uses in `recording`. Enter the block after `init`."""
-    during_init = recording.take()
+    during_init = recording.take().keys()
     if not during_init:  # The reads are not watched, as on macOS.
         yield
         return
@@ -30,21 +31,39 @@ def following_copies(session: TerragruntSession, recording: Recording) -> Iterat
         dependencies = _dependencies(session.config)
     copy = _copy_directory(session.tool_directory)
     origins = _origins(session.config.sources, session.tool_directory.relative_to(copy), during_init)
-    watch = watch_reads(copy) if origins else None
-    if watch is None:
+    version = _version_of(copy)
+    with ExitStack() as stack:
+        in_copy = Recording(None)
+        if watch := watch_reads(copy) if origins else None:
+            stack.callback(watch.close)
+            in_copy = stack.enter_context(watch.recording())
         yield
-        in_copy = set[str]()
-    else:
-        try:
-            with watch.recording() as copy_recording:
-                yield
-        finally:
-            watch.close()
-        in_copy = copy_recording.paths
-    used = recording.take() | {origin + path for origin in origins for path in in_copy}
+    after_init = recording.take()
+    if _version_of(copy) != version:
+        for origin in origins:
+            after_init -= _repeated_copies(origin, copy, during_init, after_init)
+    used = after_init.keys() | {origin + path for origin in origins for path in in_copy.paths}
     # Without a watch for the copy, as at inotify's limits, every copied file may be in use.
     used |= during_init if origins and watch is None else _opened_by_name(during_init)
     recording.update(used - _files_of(dependencies, used, session.config))
+
+
+def _version_of(copy: Path) -> bytes | None:
+    """Return Terragrunt's digest of the originals' modification times."""
+    with suppress(OSError):
+        return (copy / ".terragrunt-source-version").read_bytes()
+    return None
+
+
+def _repeated_copies(origin: str, copy: Path, during_init: Set[str], after_init: Counter[str]) -> Counter[str]:
+    """Count the reads with which Terragrunt has copied a directory again, as it does after a hook has written there.
+
+    Each copy reads every file once, so a hook's own files are those that were read more often than the others.
+    """
+    originals = (path for path in during_init if path.startswith(origin))
+    copied = [path for path in originals if (copy / path.removeprefix(origin)).is_file()]
+    times = min((after_init[path] for path in copied), default=0)
+    return Counter(dict.fromkeys(copied, times))
 
 
 def _copy_directory(tool_directory: Path) -> Path:
