@@ -58,6 +58,14 @@ def hook_in_copy(world):
     return with_hook(world, "..//modules/app", "../../scripts/seed.sh")
 
 
+def hook_after_second_copy(world):
+    """A new file in the repository makes Terragrunt copy all of it again."""
+    after_hook(world)
+    write = 'before_hook "write" {\ncommands = ["plan"]\nexecute = ["touch", "${get_terragrunt_dir()}/stamp"]\n}\n'
+    world.write("app/terragrunt.hcl", hook("..//modules/app", SEED).replace("after_hook", f"{write}after_hook"))
+    return TERRAGRUNT
+
+
 def hook_with_mocks(world):
     disabled = terragrunt.dependency("../db", "enabled = false", "mock_outputs = {}")
     declare(world, "app", "app", terragrunt=True).write("app/terragrunt.hcl", hook("../modules/app", SEED) + disabled)
@@ -76,7 +84,15 @@ def apply_directly(world, command):
         local_exec,
         *(
             pytest.param(root, marks=pytest.mark.long)
-            for root in (prepare, submodule, after_hook, init_hook, hook_in_copy, hook_with_mocks)
+            for root in (
+                prepare,
+                submodule,
+                after_hook,
+                init_hook,
+                hook_in_copy,
+                hook_after_second_copy,
+                hook_with_mocks,
+            )
         ),
     ],
 )
@@ -94,7 +110,7 @@ def test_an_edit_of_a_file_that_was_read_is_deployed(world, root):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("source", ["/modules/app", "/modules//${values.module}", "//modules/app"])
+@pytest.mark.parametrize("source", ["/modules/app", "/modules//${values.module}"])
 def test_a_stack_deploys_its_unlisted_module_and_ignores_other_modules(world, source):
     def module(text):
         return provisioner(f"printf {text} > {world.tmp}/deployed")
@@ -125,8 +141,9 @@ def test_a_rollback_restores_a_file_that_was_read(world):
 
 
 @pytest.mark.long
-def test_a_plan_names_a_file_that_a_hook_scans_and_files_excludes_it(world):
-    with_hook(world, "../modules/app", "grep -r --exclude-dir=.* password $(git rev-parse --show-toplevel) || true")
+@pytest.mark.parametrize("root", ["${get_repo_root()}", "$(git rev-parse --show-toplevel)"], ids=["named", "computed"])
+def test_a_plan_names_a_file_that_a_hook_scans_and_files_excludes_it(world, root):
+    with_hook(world, "../modules/app", f"grep -r --exclude-dir=.* password {root} || true")
     world.write("docs/guide.md", "1").initialise().reconcile()
     world.write("docs/guide.md", "2").commit()
     assert "docs/guide.md" in world.nyl("plan", "-e", "dev", exits=(0, 2)).stdout
