@@ -1,4 +1,4 @@
-"""Describe a change to a file that a Command read, but that its `spec.files` does not list."""
+"""Describe a change to a file that a unit read, but that its `spec.files` does not list."""
 
 from msgspec import Struct
 

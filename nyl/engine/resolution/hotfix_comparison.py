@@ -114,7 +114,7 @@ class HotfixComparison:
         return UnitVersion(version.spec, {**possible_inputs, **version.files})
 
     def _read_files(self, names: Sequence[str], commit: str) -> dict[_FileKey, tuple[str, bool]]:
-        """Return a commit's version of the files that a Command read outside its `spec.files`."""
+        """Return a commit's version of the files that a unit read outside its `spec.files`."""
         observed = next(filter(None, map(self._observed.get, names)), None)
         if observed is None or observed.receipt is None or not observed.receipt.reads:
             return {}

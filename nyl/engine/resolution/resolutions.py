@@ -61,7 +61,7 @@ class Resolution(Struct, frozen=True):
     moved: ProducerReceipt | None = None
     """For a unit that is skipped because it now belongs to another environment, its receipt there."""
     changed_reads: tuple[ChangedRead, ...] = ()
-    """The changed files that a Command read outside its `spec.files`. They are known even if it is blocked."""
+    """The changed files that a unit read outside its `spec.files`. They are known even if it is blocked."""
     follows_older_script: bool = False
     """Whether a direct or indirect producer waits to run an older version, which may change this unit's inputs."""
     may_go_back: bool = False
@@ -99,7 +99,7 @@ class SourceFacts(Struct, frozen=True):
     would_store_document: Callable[[CheckedUnit, Resolution], bool]
     """Returns whether a run would rewrite a current unit's record, which then refers to the source commit."""
     changed_reads: Callable[[str, Receipt | None], tuple[ChangedRead, ...]]
-    """Returns the changed files that a Command read outside its `spec.files`."""
+    """Returns the changed files that a unit read outside its `spec.files`."""
     older_scripts: OlderScripts
     """Finds the scripts of which the source has an older version than the deployed one."""
     older_secrets: Callable[[CheckedUnit, Ledger], tuple[OlderFile, ...]]
