@@ -6,7 +6,7 @@ YAML file. Each service receives its release, a number that only grows, in anoth
     api, mailer   an image's tag in the unit's own document
     cron          a field of that document whose name does not suggest a version
     queue         a file
-    web           the output of `build`, which `production` receives through the promotion
+    web           the output of `build`, with another digest in `dev` than in `staging`, which promotes it
     worker        a tag that each environment pins
 
 The scripts append each release that they deploy to `live/ENVIRONMENT/SERVICE`. Nothing here reads nyl's state.
@@ -24,6 +24,7 @@ PATH = "release"
 _DEPLOY = """
     record="${HOME%/*}/live/$NYL_ENVIRONMENT/$SERVICE"
     release=${IMAGE:-${MINUTE:-$(cat "$SERVICE.txt")}}
+    release=${release%@*}
     release=${release##*.}
     if [ -e "$record.broken" ]; then
         touch "$record.failed"
@@ -32,7 +33,8 @@ _DEPLOY = """
     rm -f "$record.failed"
     echo "$release" >> "$record"
     if [ "$SERVICE" = build ]; then
-        echo "{\\"image\\": \\"$NYL_ENVIRONMENT.example/web:1.$release\\"}" > "$NYL_OUTPUTS"
+        digest=$(echo "$NYL_ENVIRONMENT $release" | git hash-object --stdin)
+        echo "{\\"image\\": \\"registry.example/web:1.$release@sha256:$digest\\"}" > "$NYL_OUTPUTS"
     fi
 """
 

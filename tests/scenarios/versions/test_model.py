@@ -48,7 +48,8 @@ class Row:
         assert release in {origin.releases[each, self.service] for each in peers}
         if self.service in TAGGED:
             assert cell["label"] == f"1.{release}"
-            assert [value.rpartition(":")[2] for value in cell["values"].values()] == [f"1.{release}"]
+            (image,) = cell["values"].values()
+            assert image.partition("@")[0].endswith(f"/{self.service}:1.{release}")
         else:
             assert cell["label"].startswith(origin.id[:8])
 

@@ -5,8 +5,9 @@
     origins.found["prod", "api"].title    # "api: paging", although prod deployed it from "Fix a typo in the README"
 
 The origin is the last commit, at most 50 before the deployed one, that changed the unit or the *builder* of one of its
-release values, such as its image. `last_changes.py` says what counts as a change. The deployed commit is the origin if
-none of those commits changed the unit, or if any file may matter, as for a unit with a fingerprint.
+release values, such as its image. A builder's builders count too, as for a base image. `last_changes.py` says what
+counts as a change. The deployed commit is the origin if none of those commits changed the unit, or if any file may
+matter, as for a unit with a fingerprint.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -20,6 +21,7 @@ from nyl.engine.prepare.history.last_changes import ChangeSearch, LastChange, la
 from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.rules.resources.attempts import last_success
+from nyl.engine.rules.versions.release_values import release_fields
 from nyl.git.origins import DeployedHistory, Order
 from nyl.git.worktree.snapshots import worktree_commit_of
 from nyl.state.model.documents import DesiredUnit
@@ -109,7 +111,7 @@ class _Planner:
         for field in deployment.release_fields:
             if source := document.provenance.get(field):
                 environment = source.environment or deployment.environment
-                yield self._builder_step(environment, source.unit, source.execution_key, document.source_commit)
+                yield from self._builder_steps(environment, source.unit, source.execution_key, document.source_commit)
             elif self._snapshots[deployment.environment].promotions or deployment.promotions:
                 with suppress(KeyError):
                     yield from self._promoted_steps(deployment, field)
@@ -128,22 +130,34 @@ class _Planner:
             value = record.values[reference["value"]]
             builder = (record.state.environment, value.unit.name)
             if value.value == pointers.get(document.resolved_spec, field):
-                yield self._builder_step(*builder, value.execution_key, record.source_commit)
+                yield from self._builder_steps(*builder, value.execution_key, record.source_commit)
             elif (
                 environment.source.promotion_path == record.path
             ):  # An earlier promotion brought both value and commit.
-                yield self._builder_step(*builder, None, document.source_commit)
+                yield from self._builder_steps(*builder, None, document.source_commit)
             else:
                 yield _Step(document.source_commit)
 
-    def _builder_step(self, environment: str, unit: str, execution_key: str | None, latest: str) -> _Step:
+    def _builder_steps(
+        self, environment: str, unit: str, execution_key: str | None, latest: str, consumers: Collection[str] = ()
+    ) -> Iterator[_Step]:
         """Start at the commit of the build with this key. If the builder has run again since, start at `latest`."""
         snapshot = self._snapshots.get(environment)
         if snapshot is None or unit not in snapshot.desired:
-            return _Step(latest)
+            yield _Step(latest)
+            return
         document = last_success(snapshot.desired[unit], snapshot.observed.get(unit)) or snapshot.desired[unit]
         is_that_build = document.execution_key == execution_key and not _is_from_worktree(document)
-        return self._step(environment, document, document.source_commit if is_that_build else latest)
+        commit = document.source_commit if is_that_build else latest
+        yield self._step(environment, document, commit)
+        for field in release_fields([document]) if document.provenance else ():
+            source = document.provenance.get(field)
+            # The documents are from different commits, so they can form a cycle if a reference was reversed.
+            if source and source.unit not in consumers:
+                key = source.execution_key if is_that_build else None
+                yield from self._builder_steps(
+                    source.environment or environment, source.unit, key, commit, (*consumers, unit)
+                )
 
     def _step(self, environment: str, document: DesiredUnit, commit: str) -> _Step:
         if self._may_read_any_file(document):

@@ -6,6 +6,8 @@ Two deployments are equal if they agree in the release values, images and files 
 * They have the same *origin*, the last commit that changed the unit.
 * Both were up to date at one commit, according to their states or to the source history.
 * Their specs and files are equal, as after a revert.
+
+Two builds of an image agree if their builders are equal, even though the digests differ.
 """
 
 from collections import defaultdict
@@ -27,6 +29,13 @@ class SourceHistory(Protocol):
         """Return whether `commit` is known to be `tip` or one of its ancestors."""
 
 
+class Build(Struct, frozen=True):
+    """The version of the unit that has built a release value. Equal versions of one `unit` have the same `number`."""
+
+    unit: str
+    number: int
+
+
 class DeployedCell(Struct, frozen=True, eq=False):
     """A unit's last success in one environment."""
 
@@ -44,6 +53,8 @@ class DeployedCell(Struct, frozen=True, eq=False):
     """For a Kubernetes tree, each Release's images, or None if they are unknown. They are not masked either."""
     unchanged_at: frozenset[str] = frozenset()
     """The commits from `open_comparisons` up to which the source history has no change to the unit."""
+    builds: Mapping[str, Build] = {}
+    """By pointer, the release values whose builder still has the version that built them. See `builds.py`."""
 
     @property
     def environment(self) -> str:
@@ -83,7 +94,7 @@ def open_comparisons(deployments: Sequence[DeployedCell], history: SourceHistory
         return
     for older, newer in permutations(deployments, 2):
         commit = newer.document.source_commit
-        if older.origin == newer.origin or not _agree(older, newer) or _has_other_build(older, newer):
+        if older.origin == newer.origin or not _agree(older, newer):
             continue
         # The ancestry comes last, because it walks the history once for each deployed commit.
         if not _is_equal(older, newer, history) and history.contains(commit, older.document.source_commit):
@@ -104,7 +115,16 @@ def _is_equal(one: DeployedCell, other: DeployedCell, history: SourceHistory) ->
 
 
 def _has_other_build(one: DeployedCell, other: DeployedCell) -> bool:
-    return any(one.values[field] != other.values[field] for field in _own_builds(one, other))
+    """Return whether two builds differ, and their builders cannot be compared."""
+    return any(
+        one.values[field] != other.values[field]
+        for field in _separate_builds(one, other) - _comparable_builds(one, other)
+    )
+
+
+def _comparable_builds(one: DeployedCell, other: DeployedCell) -> set[str]:
+    shared = one.builds.keys() & other.builds.keys()
+    return {field for field in shared if one.builds[field].unit == other.builds[field].unit}
 
 
 def _agree(one: DeployedCell, other: DeployedCell) -> bool:
@@ -114,7 +134,8 @@ def _agree(one: DeployedCell, other: DeployedCell) -> bool:
 def _has_equal_values(one: DeployedCell, other: DeployedCell) -> bool:
     if one.values == other.values:
         return True
-    compared = (one.values.keys() & other.values.keys()) - _own_builds(one, other)
+    compared = (one.values.keys() & other.values.keys()) - _separate_builds(one, other)
+    compared |= {field for field in _comparable_builds(one, other) if one.builds[field] != other.builds[field]}
     return all(comparable(one.values[field]) == comparable(other.values[field]) for field in compared)
 
 
@@ -122,7 +143,7 @@ def _has_equal_images(one: DeployedCell, other: DeployedCell) -> bool:
     """Compare the images that a Release has in both trees. A sidecar that only production has is configuration."""
     if not (one.releases and other.releases):
         return True
-    builds = _own_builds(one, other)
+    builds = _separate_builds(one, other)
     first, second = _images(one, builds), _images(other, builds)
     return all(first[key] == second[key] for key in first.keys() & second.keys())
 
@@ -138,10 +159,11 @@ def _images(deployed: DeployedCell, builds: Collection[str]) -> dict[tuple[str, 
     return versions
 
 
-def _own_builds(one: DeployedCell, other: DeployedCell) -> set[str]:
-    """Return the values that each environment builds itself. Two builds of one commit can have different digests."""
+def _separate_builds(one: DeployedCell, other: DeployedCell) -> set[str]:
+    """Return the values that were built separately. Two builds of one commit can have different digests."""
     shared = one.values.keys() & other.values.keys()
-    return {field for field in shared if _is_own_build(one, field) and _is_own_build(other, field)}
+    own = {field for field in shared if _is_own_build(one, field) and _is_own_build(other, field)}
+    return own | _comparable_builds(one, other)
 
 
 def _is_own_build(deployed: DeployedCell, field: str) -> bool:

@@ -45,6 +45,6 @@ def _naming_values(cells: Sequence[Unlabelled]) -> list[str] | None:
     if len(differing or shared) != 1:
         return None
     values = [cell.values[(differing or shared)[0]] for cell in cells]
-    # Two stages' own builds of one version have different digests.
-    by_version = {(cell.number, comparable(value)) for cell, value in zip(cells, values, strict=True)}
+    # Two stages' own builds of one version have different digests, but can have the same tag.
+    by_version = {(cell.number, short_value(value)) for cell, value in zip(cells, values, strict=True)}
     return values if len(by_version) == len({cell.number for cell in cells}) else None

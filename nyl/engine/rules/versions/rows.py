@@ -2,7 +2,8 @@
 
 1. `cells.py` describes each unit of each environment, and `unit_rows` joins the cells of one unit.
 2. `release_values.py` finds the values that tell its versions apart, and the caller looks up each cell's origin.
-3. `compare` groups the cells with `equality.py`, and describes them with `labels.py` and `marks.py`.
+3. `builds.py` compares the units that have built these values.
+4. `compare` groups the cells with `equality.py`, and describes them with `labels.py` and `marks.py`.
 """
 
 from collections import defaultdict

@@ -6,7 +6,7 @@ from nyl.core.clock import Instant
 from nyl.core.structs import replace
 from nyl.engine.model.versions import Mark
 from nyl.engine.rules.versions.cells import UnitCell
-from nyl.engine.rules.versions.equality import DeployedCell
+from nyl.engine.rules.versions.equality import Build, DeployedCell
 from nyl.engine.rules.versions.rows import compare, matches, shown_row, unit_rows
 from nyl.state.model.documents import EnvironmentRecord, InputFile, InputRecord, Pause, SourceOverride
 from tests.engine.builders import NOW, RUN, desired, observed, provenance, receipt, snapshot
@@ -41,6 +41,7 @@ def deployed(stage, origin, values, *, current_at=None, spec=None, files=(), is_
         values,
         facts.get("releases", {}),
         facts.get("unchanged_at", ""),
+        {"/image": Build("image", facts["build"])} if "build" in facts else {},
     )
 
 
@@ -72,6 +73,12 @@ def texts(*stages):
             ran("a", TWO, is_built=True, spec="same"),
             False,
         ),
+        "builds by a held and a current builder": (
+            ran("a", ONE, is_built=True, build=1),
+            ran("a", TWO, is_built=True, build=2),
+            False,
+        ),
+        "a promoted build by an equal builder": (ran("a", ONE, is_built=True, build=1), ran("a", TWO, build=1), True),
         "a build and an earlier promoted one": (ran("a", ONE, is_built=True), ran("a", TWO), False),
         "a Release's other tag": (ran("a", releases={"r": ("web:2",)}), ran("a", releases={"r": ("web:1",)}), False),
         "a sidecar": (ran("a", releases={"r": ("web:1",)}), ran("a", releases={"r": ("web:1", "proxy:1")}), True),
@@ -96,6 +103,7 @@ def test_a_stage_without_a_tag_does_not_join_two_different_tags():
         "a tag": ([ran("b", "web:2"), ran("a", "web:1")], ["2", "1 (behind)"]),
         "one tag for two versions": ([ran("b", "web:1"), ran("a", "web:1")], ["b", "a (behind)"]),
         "a digest": ([ran("b", ONE), ran("a", TWO)], ["b", "a (behind)"]),
+        "two builds with one tag": ([ran("a", each.replace("@", ":1@"), build=1) for each in (ONE, TWO)], ["1", "1"]),
         "two digests of one commit": ([ran("a", ONE), ran("a", TWO)], ["1" * 12, "2" * 12]),
         "nothing that differs": ([ran("a", files=["main=2"]), ran("a", files=["main=1"])], ["a #1", "a #2"]),
         "the oldest origin": ([ran("c", spec="same"), ran("a", spec="same")], ["a", "a"]),
