@@ -139,10 +139,7 @@ def test_the_keys_of_an_output_are_never_named(dev):
     declare(publish("first-key"), values={"users": from_unit("db", "users")}).reconcile()
     publish("second-key").reconcile()
     declare(dev, values={"users": {"guest": 1}}).reconcile()
-    assert rows(dev)[:2] == [
-        "executed; spec.values.users changed, spec.values.users.guest added",
-        "executed; spec.values.users changed",
-    ]
+    assert rows(dev)[:2] == ["executed; spec.values.users changed"] * 2
     assert_absent(dev, "first-key", "second-key")
 
 

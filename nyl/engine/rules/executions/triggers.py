@@ -12,6 +12,7 @@ from contextlib import suppress
 
 from nyl.core import pointers
 from nyl.core.sentences import Phrase, parts_of
+from nyl.engine.model.references import is_reference
 from nyl.engine.model.results import Explanation
 from nyl.engine.model.run_causes import RunCause, Trigger
 from nyl.engine.rules.keys.execution_key import dependency_keys
@@ -50,21 +51,21 @@ def with_changes(
 
 
 def _field_name(change: str, declarations: Sequence[Data]) -> str:
-    """Turn `+/variables/size` into `+spec.variables.size`, but omit the keys that no declaration contains.
+    """Turn `+/variables/size` into `+spec.variables.size`, but omit the keys inside a reference's value.
 
     Suppose that `spec.variables.users` refers to an output, which is a map. Its keys are data, and can be secrets that
     only another job knows. A new key is therefore named `~spec.variables.users`.
     """
     sign, pointer = change[0], change[1:]
-    parts = pointers.with_parents(pointer)
-    declared = [part for part in parts if any(_has(spec, part) for spec in declarations)][-1]
-    return (sign if declared == pointer else "~") + pointers.field_path(declared, "spec")
+    for parent in pointers.with_parents(pointer)[:-1]:
+        if any(_has_reference(spec, parent) for spec in declarations):
+            return "~" + pointers.field_path(parent, "spec")
+    return sign + pointers.field_path(pointer, "spec")
 
 
-def _has(spec: Data, pointer: str) -> bool:
+def _has_reference(spec: Data, pointer: str) -> bool:
     with suppress(KeyError):
-        pointers.get(spec, pointer)
-        return True
+        return is_reference(pointers.get(spec, pointer))
     return False
 
 

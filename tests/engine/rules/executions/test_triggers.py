@@ -67,3 +67,8 @@ def test_a_changed_file_takes_precedence_over_the_fingerprint():
 def test_the_manual_lists_every_cause():
     page = Path(__file__).parents[4].joinpath("docs/reference/state-format.md").read_text()
     assert [cause for cause in RunCause if f"| `{cause}` |" not in page] == []
+
+
+def test_a_field_that_the_driver_adds_is_named():
+    changes = Explanation(fields=("~/releases/shop~1web/image",))
+    assert with_changes(INPUTS, changes, desired(), desired()).changed == ('~spec.releases["shop/web"].image',)
