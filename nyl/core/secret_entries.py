@@ -12,6 +12,8 @@ _NAME = re.compile(r"""(?<![\w.-])([\w.-]++)(?:"?[ \t]*=[ \t]*|:[ \t]+)""")
 """Matches `NAME=`, `"name" = ` and `name: `, also within a line, as in `db = { password = "..." }`."""
 _QUOTED = re.compile(r"""(["'`])((?:\\.|(?!\1)[^\\])*+)\1""", re.DOTALL)
 _SHELL_WORD = re.compile(r"""(?:'[^']*'|"(?:\\.|[^"\\])*+"|\\.|[^\s;'"\\])++""")
+_COLLECTION = re.compile(r"""[\[{](?:"(?:\\.|[^"\\])*+"|[^\]}"])*+""")
+"""A list or map up to its first closing bracket, as in `api_keys = ["...", "..."]`."""
 _TOKEN = re.compile(r"[\w+/=.-]+")
 _LONGEST_UNQUOTED = 1000
 """Limits every reading but a quoted string or a token, because a minified script has many entries in one long line."""
@@ -34,12 +36,19 @@ def entry_readings(text: str, start: int) -> Iterator[str]:
     if token := _TOKEN.match(text, start):
         yield token[0]
     limit = start + _LONGEST_UNQUOTED
+    if collection := _COLLECTION.match(text, start, limit):
+        for item in _QUOTED.finditer(collection[0]):
+            yield from _quoted_readings(item[2])
     if word := _SHELL_WORD.match(text, start, limit):
         yield from shlex.split(word[0])
     if quoted := _QUOTED.match(text, start):
-        yield quoted[2]
-        yield _ESCAPE.sub(lambda escape: escape[2] or _CONTROL_CHARACTERS.get(escape[1], escape[1]), quoted[2])
+        yield from _quoted_readings(quoted[2])
     elif rest := _REST_OF_LINE.match(text, start, limit):
         line = rest[0].lstrip("\"'`")  # The closing quote may be on a line that the text lacks.
         yield line
         yield from {line.partition(end)[0] for end in _VALUE_ENDS}
+
+
+def _quoted_readings(content: str) -> tuple[str, str]:
+    """Return a quoted string's content as it is written, and with its escape sequences decoded."""
+    return content, _ESCAPE.sub(lambda escape: escape[2] or _CONTROL_CHARACTERS.get(escape[1], escape[1]), content)
