@@ -99,6 +99,11 @@ class RenderSession(Struct, frozen=True, dict=True):
         fallback = None if mode is VendorMode.REQUIRED else open_download_cache(self.cache_folder, self.options)
         return Vendored(copies, fallback)
 
+    def reads_vendored_copy(self, key: str) -> bool:
+        """Check whether a download is in the vendor snapshot, or is required to be."""
+        vendored = self.vendored
+        return isinstance(vendored, Vendored) and (vendored.elsewhere is None or key in vendored.snapshot.entries)
+
     @cached_property
     def declarations(self) -> Declarations:
         """The project's Kubernetes resources. Raises all their errors together."""

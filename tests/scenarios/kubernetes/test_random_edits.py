@@ -58,6 +58,8 @@ class Project:
         self._helm = LoggedHelm(world, helm())
         self._other_helms = cycle([helm("helm4"), helm()])
         self._commits: list[str] = []
+        self._other_environments: set[str] = set()
+        """The environments besides `dev` that have published a tree."""
         self._inflated_version = "1.0.0"
         world.environ.update(server.environ)
         self._declare()
@@ -93,7 +95,7 @@ class Project:
 
     def edit_chart_behind_its_version(self) -> None:
         self._upload_chart()
-        self._deploy(renders=1)
+        self._deploy_replaced_chart()
 
     def edit_inflated_values(self) -> None:
         self._world.write("inflated/values.yaml", f"text: {self._word()}\n")
@@ -106,7 +108,7 @@ class Project:
 
     def edit_inflated_chart_behind_its_version(self) -> None:
         self._upload_chart("inflated", self._inflated_version)
-        self._deploy(renders=1)
+        self._deploy_replaced_chart()
 
     def edit_inflated_local_copy(self) -> None:
         """Add a copy, which Kustomize prefers to the repository's chart, and remove it again."""
@@ -149,7 +151,8 @@ class Project:
 
     def edit_preview(self) -> None:
         self._run("preview", "up", "pr-1")
-        self.random.choice([self.edit_values, self.edit_template, self.edit_chart_behind_its_version])()
+        self._other_environments.add("pr-1")
+        self.random.choice([self.edit_values, self.edit_template])()
         assert self._run("preview", "up", "pr-1") == 1
         # `render-tree` cannot select a preview, so a forced run is the cold render.
         head = self._world.refs()["refs/heads/deploy/review"]
@@ -162,9 +165,19 @@ class Project:
         assert self._run("reconcile", "-e", "dev") == renders
         self._compare("dev", self._commits[-1])
 
+    def _deploy_replaced_chart(self) -> None:
+        """Deploy an unrelated edit, which keeps the published chart, and then reapply every environment."""
+        self._commits.append(self._world.data(self._word()).commit())
+        assert self._run("reconcile", "-e", "dev") == 0
+        assert self._run("reconcile", "-e", "dev", *FORCED) == CHARTS
+        self._compare("dev", self._commits[-1])
+        for environment in sorted(self._other_environments):
+            self._run("reconcile", "-e", environment, *FORCED)
+
     def _promote(self, commit: str) -> None:
         self._run("promote", "release", "--revision", commit, "--allow-rejected", "--reason", "test")
         self._run("reconcile", "-e", "prod")
+        self._other_environments.add("prod")
         self._compare("prod", commit)
 
     def _run(self, *arguments: str) -> int:
@@ -260,7 +273,7 @@ def project(tmp_path: Path, seed: int) -> Iterator[Project]:
 
 
 @pytest.mark.parametrize("seed", [0])
-def test_a_chart_that_is_replaced_behind_its_version_is_rendered_again(project: Project) -> None:
+def test_a_chart_that_is_replaced_behind_its_version_arrives_with_reapply(project: Project) -> None:
     project.edit_chart_behind_its_version()
 
 

@@ -1,5 +1,6 @@
 """A new runner takes unchanged Releases from the published tree, and renders them in any doubt."""
 
+import hashlib
 import json
 import shutil
 from collections.abc import Iterator
@@ -10,6 +11,7 @@ import pytest
 from nyl.core.canonical import digest_bytes
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
+from nyl.kubernetes.sources.vendor import write_snapshot
 from nyl.units.driver import ReceiptFacts
 from tests.support.kubernetes.chart_projects import LoggedHelm, declare_kustomization, declare_release, document
 from tests.support.kubernetes.charts import CONFIG_MAP, below, chart_files
@@ -172,7 +174,7 @@ def test_a_release_is_rendered_again_when_another_defines_its_kind(runners: Runn
     assert "platform/api/widget.example.com/api/one.yaml" in runners.index()["files"]
 
 
-# Kustomizations with charts
+# Remote charts
 
 
 @pytest.fixture
@@ -199,6 +201,143 @@ def publish_db(runners: Runners) -> tuple[int, str]:
     return renders, runners.world.published("platform/db/configmap/db/db.yaml").split()[-1]
 
 
+def declare_db(runners: Runners, repository: str, name: str = "db", version: str = "1.0.0", **values: str) -> None:
+    declare_release(
+        runners.world, name, chart={"repository": repository, "name": "db", "version": version}, values=values
+    )
+
+
+def declare_wrapper(runners: Runners, repository: str, locked: str = "1.0.0") -> None:
+    """Declare the Release `db` with a local chart, which depends on a range of the remote chart's versions."""
+    dependency = {"name": "db", "repository": repository, "version": "^1.0.0"}
+    chart = {"apiVersion": "v2", "name": "wrapper", "version": "1.0.0", "dependencies": [dependency]}
+    runners.world.write("wrapper/Chart.yaml", json.dumps(chart))
+    runners.world.write("wrapper/Chart.lock", json.dumps({"dependencies": [dependency | {"version": locked}]}))
+    declare_release(runners.world, "db", chart={"name": "./wrapper"})
+
+
+def replacement_warnings(runners: Runners, *, forced: bool = False) -> list[str]:
+    """Plan on a new runner, and return the warnings about replaced charts."""
+    runners.world.commit()
+    runners.clear_cache()
+    runners.publisher.plan(replace(runners.receipt, drifted=forced))
+    return [warning for warning in runners.publisher.warnings if "without a new version" in warning]
+
+
+def vendor(runners: Runners, mode: str, archives: dict[str, bytes]) -> None:
+    """Enable vendoring, with a snapshot that has these archives by key."""
+    settings = (runners.world.project / "nyl.toml").read_text().partition("[vendor]")[0]
+    runners.world.write("nyl.toml", f'{settings}[vendor]\nmode = "{mode}"\npath = "vendor"\n')
+    entries = {key: hashlib.sha256(archive).hexdigest() for key, archive in archives.items()}
+    write_snapshot(runners.world.project, "vendor", entries, archives)
+
+
+@pytest.mark.parametrize("form", ["repository", "registry", "dependency", "kustomization"])
+def test_the_chart_of_an_unchanged_release_is_not_downloaded(runners: Runners, server: ChartServer, form: str) -> None:
+    match form:
+        case "repository":
+            declare_db(runners, server.url)
+        case "registry":
+            declare_db(runners, f"{server.registry}/charts")
+        case "dependency":
+            declare_wrapper(runners, server.url)
+        case "kustomization":
+            declare_kustomization(runners.world, "db", helmCharts=[db_entry(server.url)])
+    runners.publish()
+    server.requests.clear()
+    runners.world.data("two")
+
+    assert publish_db(runners) == (0, "first")
+    assert server.requests == []
+
+
+def test_the_git_repository_of_an_unchanged_release_is_not_fetched(runners: Runners) -> None:
+    origin = runners.world.tmp / "charts.git"
+    runners.add_chart("db")
+    commit = runners.world.commit()
+    runners.world.git("clone", "-q", "--bare", ".", str(origin))
+    declare_db(runners, f"git+file://{origin}", version=commit)
+    runners.publish()
+    shutil.rmtree(origin)
+
+    assert publish_db(runners) == (0, "none")
+
+
+def test_a_dependency_follows_its_lock_file(runners: Runners, server: ChartServer) -> None:
+    declare_wrapper(runners, server.url)
+    runners.publish()
+    server.add_chart("db", "1.1.0", db_chart("second"))
+    declare_wrapper(runners, server.url, locked="1.1.0")
+
+    assert replacement_warnings(runners) == []
+    assert publish_db(runners)[1] == "second"
+
+
+@pytest.mark.parametrize("change", ["values", "reapply", "new Release"])
+def test_a_plan_warns_when_it_renders_a_replaced_chart(runners: Runners, server: ChartServer, change: str) -> None:
+    declare_db(runners, server.url)
+    runners.publish()
+    archive = server.add_chart("db", "1.0.0", db_chart("replaced"))
+    if change != "reapply":
+        declare_db(runners, server.url, "db" if change == "values" else "other", unused="edited")
+
+    [warning] = replacement_warnings(runners, forced=change == "reapply")
+
+    assert f"{server.url}#db@1.0.0" in warning
+    assert f"this run uses {hashlib.sha256(archive).hexdigest()[:12]}" in warning
+
+
+def test_a_plan_warns_about_a_replaced_chart_that_renders_the_same_files(runners: Runners, server: ChartServer) -> None:
+    declare_db(runners, server.url)
+    runners.publish()
+    server.add_chart("db", "1.0.0", db_chart("first") | {"README.md": "added"})
+    assert len(replacement_warnings(runners, forced=True)) == 1
+
+
+def test_a_replaced_chart_reaches_only_the_edited_release(runners: Runners, server: ChartServer) -> None:
+    declare_db(runners, server.url)
+    declare_db(runners, server.url, "other")
+    runners.publish()
+    server.add_chart("db", "1.0.0", db_chart("replaced"))
+    declare_db(runners, server.url, "other", unused="edited")
+
+    assert publish_db(runners) == (1, "first")
+    assert "replaced" in runners.world.published("platform/other/configmap/other/other.yaml")
+    assert replacement_warnings(runners) == []
+
+
+def test_a_recorded_digest_does_not_replace_the_check_of_a_pin(runners: Runners, server: ChartServer) -> None:
+    version = f"1.0.0@sha256:{hashlib.sha256(server.files['/db-1.0.0.tgz']).hexdigest()}"
+    declare_db(runners, server.url, version=version)
+    runners.publish()
+    server.add_chart("db", "1.0.0", db_chart("replaced"))
+    declare_db(runners, server.url, version=version, unused="edited")
+
+    with pytest.raises(NylError, match="has the digest sha256:"):
+        runners.publish()
+
+
+def test_a_vendored_chart_overrides_the_recorded_digest(runners: Runners, server: ChartServer) -> None:
+    declare_db(runners, server.url)
+    runners.publish()
+    vendor(runners, "preferred", {f"@chart/{server.url}#db@1.0.0": server.add_chart("db", "1.0.0", db_chart("copy"))})
+    assert publish_db(runners) == (1, "copy")
+
+    [archive] = (runners.world.project / "vendor/files").iterdir()
+    archive.write_text("corrupt")
+    with pytest.raises(NylError, match="does not match its digest"):
+        runners.publish()
+
+
+def test_a_recorded_digest_does_not_satisfy_required_vendoring(runners: Runners, server: ChartServer) -> None:
+    declare_db(runners, server.url)
+    runners.publish()
+    vendor(runners, "required", {})
+
+    with pytest.raises(NylError, match="is not in the vendor directory"):
+        runners.publish()
+
+
 @pytest.mark.parametrize("count", [2, pytest.param(15, marks=pytest.mark.long)])
 def test_an_edit_of_one_kustomization_with_a_chart_renders_one(
     runners: Runners, server: ChartServer, count: int
@@ -215,9 +354,7 @@ def test_an_edit_of_one_kustomization_with_a_chart_renders_one(
     assert f"rendered 2 of {count + 2} Releases" in str(runners.publisher.reported)
 
 
-def test_a_kustomization_follows_its_charts_version_archive_and_local_copy(
-    runners: Runners, server: ChartServer
-) -> None:
+def test_a_kustomization_follows_its_charts_version_and_local_copy(runners: Runners, server: ChartServer) -> None:
     declare_kustomization(runners.world, "db", helmCharts=[db_entry(server.url)])
     runners.publish()
     server.add_chart("db", "2.0.0", db_chart("second"))
@@ -227,7 +364,7 @@ def test_a_kustomization_follows_its_charts_version_archive_and_local_copy(
     assert publish_db(runners) == (1, "second")
 
     server.add_chart("db", "2.0.0", db_chart("replaced"))
-    assert publish_db(runners) == (1, "replaced")
+    assert publish_db(runners) == (0, "second")
 
     runners.add_chart("db/charts/db-2.0.0/db")
     assert publish_db(runners) == (1, "none")
@@ -251,9 +388,13 @@ def test_a_generator_follows_the_version_that_a_patch_sets(
     server.add_chart("db", "2.0.0", db_chart("second"))
     runners.publish()
 
-    server.add_chart("db", "2.0.0", db_chart("replaced"))
+    server.add_chart("db", "3.0.0", db_chart("third"))
+    patch = {"patch": json.dumps(generator | {"version": "3.0.0"})}
+    runners.world.write(
+        "db/generator/kustomization.yaml", json.dumps({"resources": ["chart.yaml"], "patches": [patch]})
+    )
 
-    assert publish_db(runners) == (1, "replaced")
+    assert publish_db(runners) == (1, "third")
 
 
 def test_a_git_repository_that_rendering_rejects_is_not_contacted(runners: Runners, server: ChartServer) -> None:

@@ -8,6 +8,7 @@ return a `RenderSession`, which bundles the project's files with the caches and 
 """
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property, partial
 
@@ -90,9 +91,12 @@ def open_publication(workspace: Workspace, publication: Publication, *, offline:
 def peek_publication(workspace: Workspace, publication: Publication) -> PublishedFolder | None:
     """Return a target's published tree for reading only, such as to reuse rendered files.
 
-    The result is None with --local, or if the branch cannot be fetched quickly.
+    The result is None if the branch cannot be fetched quickly. With --local, it is the copy that was last fetched,
+    because the download cache may lack the charts of unchanged Releases.
     """
     if workspace.is_local:
+        with suppress(NylError):
+            return open_publication(workspace, publication, offline=True)
         return None
     url = publication.repository.pushed_to if publication.repository else ""
     ref = full_ref(publication.revision)

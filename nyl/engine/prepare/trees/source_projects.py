@@ -112,7 +112,7 @@ class SourceProjects:
         return open_publication(self._workspace, publication, offline=False)
 
     def _peek_publication(self, publication: Publication) -> PublishedFolder | None:
-        """Return the published manifests for reuse in a render, or None with --local or if the fetch takes too long."""
+        """Return the published manifests for reuse in a render, or None if the fetch takes too long."""
         return peek_publication(self._workspace, publication)
 
     def _branch_lock(self, publication: Publication) -> Lock:

@@ -2,11 +2,13 @@
 
 import socket
 
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.prepare.trees.publications import peek_publication
 from nyl.git.remote.optional_fetches import OptionalFetches
 from nyl.kubernetes.model.resources import Publication
 from nyl.project.repositories import RepositoryLocation
 from tests.engine.projects import workspace
+from tests.git.building import PatientClock
 from tests.support.servers.http_git import serve
 from tests.support.worlds.world import World
 
@@ -23,6 +25,19 @@ def test_targets_on_one_branch_share_a_fetch(world: World) -> None:
         trees = [peek_publication(opened, Publication(None, "main", prefix)) for prefix in ("dev", "prod")]
     assert [tree and tree.read("file") for tree in trees] == [b"dev", b"prod"]
     assert server.round_trips() == 1
+
+
+def test_a_local_command_reads_the_last_fetched_copy(world: World) -> None:
+    world.write("dev/file", "dev").commit()
+    with serve(world.tmp, world.environ) as server:
+        wanted = publication(server.url("origin.git"))
+        peek_publication(workspace(world), wanted)
+        local = Workspace.open(world.project, world.environ, PatientClock(), lambda event: None, is_local=True)
+        fetches = server.round_trips()
+        tree = peek_publication(local, wanted)
+    assert tree
+    assert tree.read("dev/file") == b"dev"
+    assert server.round_trips() == fetches
 
 
 def test_a_repository_that_fails_is_contacted_once(world: World) -> None:
