@@ -1,10 +1,13 @@
 """The provider cache."""
 
+import errno
 import hashlib
+import os
 import shutil
 import subprocess
+from collections import Counter
 from collections.abc import Sequence
-from contextlib import chdir
+from contextlib import chdir, contextmanager
 from pathlib import Path
 
 import pytest
@@ -12,7 +15,7 @@ import pytest
 from nyl.cli.action.providers import cached_providers
 from nyl.core.clock import SystemClock
 from nyl.core.system import Surroundings
-from nyl.units.terraform.checksums import package_checksum
+from nyl.units.terraform.checksums import complete_lock_file, package_checksum
 from tests.support.tools import tofu
 from tests.support.worlds.world import World
 
@@ -164,3 +167,87 @@ def test_the_cached_version_is_replaced_when_most_roots_have_upgraded(world: Wor
     push_job(world)
     lock_roots(world, [old, new, new])
     assert push_job(world) == (set(), {new})
+
+
+PACKAGE = "example.com/a/b/1.0.0/linux_amd64"
+
+
+@pytest.fixture
+def reads(monkeypatch):
+    """Count how often each file is hashed, by its content."""
+    counts = Counter()
+    file_digest = hashlib.file_digest
+
+    def counted(file, algorithm):
+        digest = file_digest(file, algorithm)
+        counts[digest.hexdigest()] += 1
+        return digest
+
+    monkeypatch.setattr(hashlib, "file_digest", counted)
+    return counts
+
+
+@contextmanager
+def saving_job(world):
+    """Yield the plugin cache of a job that may save an entry."""
+    runner = {"RUNNER_TEMP": str(world.tmp), "GITHUB_EVENT_NAME": "push", "GITHUB_OUTPUT": str(world.tmp / "out")}
+    with chdir(world.root), cached_providers(Surroundings(world.environ | runner, world.root, SystemClock())):
+        yield world.root / ".nyl/units/terraform/plugins"
+
+
+def rejected_by_unit(world, plugins, root):
+    lock_file = Path(shutil.copy(world.root / root / ".terraform.lock.hcl", world.tmp / "lock.hcl"))
+    return complete_lock_file(lock_file, plugins, plugins.with_name("archives"), readonly=False)
+
+
+@pytest.mark.parametrize("runner", ["hosted", "with two file systems", "self-hosted"])
+def test_a_job_hashes_each_provider_once(world, reads, monkeypatch, runner):
+    restored, downloaded = "example.com/a/b/1.0.0", f"{AWS}/6.0.0"
+    lock_roots(world, [restored, restored, downloaded])
+    shutil.copytree(world.tmp / "registry" / PACKAGE, world.tmp / "nyl-providers" / PACKAGE)
+    if runner == "self-hosted":
+        shutil.copytree(world.tmp / "registry" / PACKAGE, world.root / ".nyl/units/terraform/plugins" / PACKAGE)
+    if runner == "with two file systems":
+        rename = os.rename
+
+        def rename_within_workspace(source, target):
+            if not Path(source).is_relative_to(world.root):
+                raise OSError(errno.EXDEV, "Invalid cross-device link")
+            rename(source, target)
+
+        monkeypatch.setattr(os, "rename", rename_within_workspace)
+    reads.clear()
+
+    with saving_job(world) as plugins:
+        assert providers_in(plugins) == {restored}
+        shutil.copytree(world.tmp / "registry" / downloaded, plugins / downloaded)
+        assert not any(rejected_by_unit(world, plugins, root) for root in ("root0", "root1", "root2", "root2"))
+    assert providers_in(world.tmp / "nyl-providers") == {restored, downloaded}
+    assert list(reads.values()) == [1, 1]
+
+
+def test_a_job_hashes_a_restored_archive_once(world, reads):
+    archive, checksum = lock_on_another_platform(world)
+    shutil.copytree(world.tmp / "files", world.tmp / "nyl-providers" / PACKAGE)
+    (world.tmp / "nyl-providers/archives").mkdir()
+    shutil.copy(archive, world.tmp / f"nyl-providers/archives/{checksum}.zip")
+    with saving_job(world) as plugins:
+        assert (plugins / PACKAGE).exists()
+        assert not rejected_by_unit(world, plugins, "a")
+    assert reads[checksum] == 1
+
+
+@pytest.mark.parametrize("change", ["overwritten", "replaced", "extended"])
+def test_a_provider_that_changes_after_it_was_hashed_is_rejected_and_not_saved(world, change):
+    lock_roots(world, ["example.com/a/b/1.0.0"])
+    with saving_job(world) as plugins:
+        program = shutil.copytree(world.tmp / "registry", plugins) / PACKAGE / "program"
+        assert not rejected_by_unit(world, plugins, "root0")
+        before = program.stat()
+        if change == "replaced":
+            program.unlink()
+        changed = program.with_name("extra") if change == "extended" else program
+        changed.write_bytes(b"x" * before.st_size)
+        os.utime(changed, ns=(before.st_atime_ns, before.st_mtime_ns))
+        assert rejected_by_unit(world, plugins, "root0") == {"example.com/a/b/1.0.0"}
+    assert not (world.tmp / "nyl-providers").exists()
