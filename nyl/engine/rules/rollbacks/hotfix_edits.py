@@ -10,19 +10,21 @@ Commit IDs and patch IDs cannot distinguish these, because a squash, a cherry-pi
 merge cannot either, because an edit of the next line is a conflict too.
 
 `compare` diffs the hotfix and each later version against the base. For each of the hotfix's edits, it then looks at
-the lines that the later version has in the same place.
+the lines that the later version has in the same place. A regenerated file has thousands of edits, so each version is
+indexed once, and no edit searches the others.
 """
 
 import re
+from bisect import bisect_right
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence, Set
-from difflib import SequenceMatcher
 from enum import IntEnum
-from functools import cache
-from itertools import chain
+from functools import cache, cached_property
 from typing import Any
 
 from msgspec import Struct
 
+from nyl.core.line_diffs import changed_ranges
 from nyl.core.pointers import field_path
 from nyl.engine.rules.commits.reverted_lines import flat_fields, value_lines
 
@@ -53,25 +55,63 @@ class _Edit(Struct, frozen=True):
     removed: tuple[bytes, ...]
     added: tuple[bytes, ...]
 
-    def covers(self, position: int) -> bool:
-        return self.start <= position < self.end
 
-    def touches(self, position: int) -> bool:
-        return self.start <= position <= self.end
+class _Replacement(Struct, frozen=True):
+    """The lines that take the place of removed ones, with their `_settings` and `_names`."""
+
+    lines: Set[bytes]
+    settings: Set[bytes]
+    names: Set[bytes]
 
 
-class _Version(Struct, frozen=True):
-    """A later version's edits to one text, and to all of the unit's texts."""
+class _Blocks:
+    """Sets of lines, indexed by line."""
 
-    edits: Sequence[_Edit]
-    all_edits: Sequence[_Edit]
+    def __init__(self, blocks: Iterable[Iterable[bytes]]) -> None:
+        self._by_line = defaultdict[bytes, list[frozenset[bytes]]](list)
+        for block in set(map(frozenset, blocks)):
+            for line in block:
+                self._by_line[line].append(block)
+        self.any_contains = cache(self._any_contains)
 
-    def replacement(self, edits: Sequence[_Edit]) -> set[bytes]:
-        """Return the lines that take the place of those that some of its edits removed."""
-        added_anywhere = _added_by(self.all_edits)
-        if any(_is_moved(edit, added_anywhere) for edit in edits):
-            return added_anywhere
-        return _added_by(edits)
+    def _any_contains(self, lines: frozenset[bytes]) -> bool:
+        blocks_with_rarest_line = min((self._by_line[line] for line in lines), key=len)
+        return any(lines <= block for block in blocks_with_rarest_line)
+
+
+class _Version:
+    """A later version's edits to all of the unit's texts."""
+
+    def __init__(self, edits: Mapping[str, Sequence[_Edit]]) -> None:
+        self._edits = edits
+        self._replacements: dict[tuple[str, int], _Replacement] = {}
+        self.additions = {edit.added for each in edits.values() for edit in each}
+
+    def edit_at(self, name: str, position: int) -> _Edit | None:
+        """Return the edit of a text that covers or touches a position. Edits are never adjacent, so it is unique."""
+        edits = self._edits.get(name, ())
+        index = bisect_right(edits, position, key=lambda edit: edit.start) - 1
+        return edits[index] if index >= 0 and position <= edits[index].end else None
+
+    def replacement(self, name: str, edit: _Edit) -> _Replacement:
+        """Return the lines that take the place of those that one of its edits removed."""
+        key = name, edit.start
+        if key not in self._replacements:
+            is_moved = _is_moved(edit, self._added_anywhere.lines)
+            self._replacements[key] = self._added_anywhere if is_moved else _replacement(edit.added)
+        return self._replacements[key]
+
+    @cached_property
+    def added_lines(self) -> _Blocks:
+        return _Blocks(self.additions)
+
+    @cached_property
+    def added_names(self) -> _Blocks:
+        return _Blocks(map(_names, self.additions))
+
+    @cached_property
+    def _added_anywhere(self) -> _Replacement:
+        return _replacement(line for added in self.additions for line in added)
 
 
 def spec_texts(spec: Mapping[str, Any]) -> Texts:
@@ -94,76 +134,79 @@ def compare(base: Texts, hotfix: Texts, source: Texts, between: Sequence[Texts] 
     """
 
     @cache
-    def later_edits(is_exact: bool) -> list[dict[str, list[_Edit]]]:
-        return [_edits_by_text(base, later, is_exact=is_exact) for later in (source, *between)]
+    def later_versions(is_exact: bool) -> list[_Version]:
+        return [_Version(_edits_by_text(base, later, is_exact=is_exact)) for later in (source, *between)]
 
     outcomes = {}
     for name in _changed(base, hotfix):
+        significant_edits = _edits(base, hotfix, name, is_exact=False)
         # A hotfix of only indentation or comments, as in a YAML file, has no significant edit.
-        is_exact = _significant(base.get(name, ())) == _significant(hotfix.get(name, ()))
-        now, *earlier = (_Version(each.get(name, ()), list(chain(*each.values()))) for each in later_edits(is_exact))
-        wanted = _edits(base, hotfix, name, is_exact=is_exact)
-        outcomes[name] = max(_outcome_with_history(edit, now, earlier) for edit in wanted)
+        is_exact = not significant_edits
+        wanted = _edits(base, hotfix, name, is_exact=True) if is_exact else significant_edits
+        now, *earlier = later_versions(is_exact)
+        outcomes[name] = max(_outcome_with_history(name, edit, now, earlier) for edit in wanted)
     return outcomes
 
 
-def _outcome_with_history(edit: _Edit, now: _Version, earlier: Sequence[_Version]) -> EditOutcome:
-    outcome = _outcome(edit, now)
+def _outcome_with_history(name: str, edit: _Edit, now: _Version, earlier: Sequence[_Version]) -> EditOutcome:
+    outcome = _outcome(name, edit, now)
     if outcome is not EditOutcome.MISSING:
         return outcome
-    was_reverted = any(_outcome(edit, version) is not EditOutcome.MISSING for version in earlier)
+    was_reverted = any(_outcome(name, edit, version) is not EditOutcome.MISSING for version in earlier)
     return EditOutcome.REWRITTEN if was_reverted else EditOutcome.MISSING
 
 
-def _outcome(edit: _Edit, version: _Version) -> EditOutcome:
+def _outcome(name: str, edit: _Edit, version: _Version) -> EditOutcome:
     if edit.removed:
-        return _outcome_of_replacement(edit, version)
-    return _outcome_of_addition(edit, version)
+        return _outcome_of_replacement(name, edit, version)
+    return _outcome_of_addition(name, edit, version)
 
 
-def _outcome_of_replacement(edit: _Edit, version: _Version) -> EditOutcome:
-    positions = range(edit.start, edit.end)
-    if not all(any(other.covers(position) for other in version.edits) for position in positions):
+def _outcome_of_replacement(name: str, edit: _Edit, version: _Version) -> EditOutcome:
+    other = version.edit_at(name, edit.start)
+    if other is None or other.end < edit.end:
         return EditOutcome.MISSING
-    lines = version.replacement([other for other in version.edits if any(map(other.covers, positions))])
-    if edit.added and lines.issuperset(edit.added):
+    replacement = version.replacement(name, other)
+    added = set(edit.added)
+    if added and added <= replacement.lines:
         return EditOutcome.MADE
     # The version has only moved an old line.
-    if lines.intersection(edit.removed).difference(edit.added):
+    if not replacement.lines.isdisjoint(set(edit.removed) - added):
         return EditOutcome.MISSING
-    if not edit.added:
-        return EditOutcome.REWRITTEN if _may_replace(lines, edit.removed) else EditOutcome.MADE
+    if not added:
+        return EditOutcome.REWRITTEN if _may_replace(replacement, edit.removed) else EditOutcome.MADE
     # The hotfix has changed one setting and added another, and the version has only changed the first.
-    new_settings = _settings(edit.added) - _settings(edit.removed)
-    if lines and not new_settings <= _settings(lines):
+    new_settings = _settings(added) - _settings(edit.removed)
+    if replacement.lines and not new_settings <= replacement.settings:
         return EditOutcome.MISSING
     return EditOutcome.REWRITTEN
 
 
-def _outcome_of_addition(edit: _Edit, version: _Version) -> EditOutcome:
-    neighbours = [other for other in version.edits if other.touches(edit.start)]
-    lines = version.replacement(neighbours)
+def _outcome_of_addition(name: str, edit: _Edit, version: _Version) -> EditOutcome:
+    neighbour = version.edit_at(name, edit.start)
+    replacement = version.replacement(name, neighbour) if neighbour else _replacement(())
     # One line, such as `encrypted = true`, may also be part of an unrelated block. Several identify a moved one.
-    candidates = [lines]
-    if len(edit.added) > 1:
-        candidates += (set(other.added) for other in version.all_edits)
-    if any(each.issuperset(edit.added) for each in candidates):
+    is_block = len(edit.added) > 1
+    added = frozenset(edit.added)
+    if added <= replacement.lines or (is_block and version.added_lines.any_contains(added)):
         return EditOutcome.MADE
     # Unrelated additions often share a place, such as the end of a file. A rework also sets the same things.
-    if any(_names(edit.added) <= _names(each) for each in candidates):
+    names = frozenset(_names(added))
+    if names <= replacement.names or (is_block and version.added_names.any_contains(names)):
         return EditOutcome.REWRITTEN
     # A review may have moved the line within its block.
-    if any(other.added == edit.added for other in version.all_edits):
+    if edit.added in version.additions:
         return EditOutcome.REWRITTEN
-    is_surrounding_deleted = not lines and any(other.start < edit.start < other.end for other in neighbours)
+    is_surrounded = neighbour is not None and neighbour.start < edit.start < neighbour.end
+    is_surrounding_deleted = is_surrounded and not replacement.lines
     return EditOutcome.REWRITTEN if is_surrounding_deleted else EditOutcome.MISSING
 
 
-def _may_replace(lines: Set[bytes], removed: Sequence[bytes]) -> bool:
-    """Return whether `lines` may be another version of removed ones, rather than edits of their neighbours."""
+def _may_replace(replacement: _Replacement, removed: Sequence[bytes]) -> bool:
+    """Return whether a replacement may be another version of removed lines, rather than edits of their neighbours."""
     if settings := _settings(removed):
-        return not settings.isdisjoint(_settings(lines))
-    return bool(lines)
+        return not settings.isdisjoint(replacement.settings)
+    return bool(replacement.lines)
 
 
 def _is_moved(edit: _Edit, added_anywhere: Set[bytes]) -> bool:
@@ -188,9 +231,8 @@ def _edits(base: Texts, other: Texts, name: str, *, is_exact: bool) -> list[_Edi
         before = _significant(before)
         after = _significant(after)
     return [
-        _Edit(start, end, tuple(before[start:end]), tuple(after[first:last]))
-        for tag, start, end, first, last in SequenceMatcher(None, before, after).get_opcodes()
-        if tag != "equal"
+        _Edit(each.start, each.end, tuple(before[each.start : each.end]), tuple(after[each.new_start : each.new_end]))
+        for each in changed_ranges(before, after)
     ]
 
 
@@ -201,8 +243,9 @@ def _significant(lines: Iterable[bytes]) -> list[bytes]:
     return [line for line in code if _WORD.search(line)]
 
 
-def _added_by(edits: Iterable[_Edit]) -> set[bytes]:
-    return {line for edit in edits for line in edit.added}
+def _replacement(lines: Iterable[bytes]) -> _Replacement:
+    distinct = set(lines)
+    return _Replacement(distinct, _settings(distinct), _names(distinct))
 
 
 def _settings(lines: Iterable[bytes]) -> set[bytes]:

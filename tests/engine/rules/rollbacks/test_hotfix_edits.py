@@ -1,5 +1,8 @@
 """Whether a later version has made, rewritten or missed a hotfix's edits. In these texts, `;` separates lines."""
 
+import random
+
+from nyl.engine.rules.rollbacks import hotfix_edits
 from nyl.engine.rules.rollbacks.hotfix_edits import EditOutcome, compare, spec_texts
 from tests.engine.rules.tables import table
 
@@ -145,3 +148,38 @@ def test_each_field_of_a_spec_is_compared(values, expected):
     base, hotfix, source = ({"values": each} for each in ({"hosts": ["a"]}, {"size": 2, "hosts": ["a", "b"]}, values))
     outcomes = compare(spec_texts(base), spec_texts(hotfix), spec_texts(source))
     assert (sorted(outcomes), max(outcomes.values())) == (["spec.values.hosts", "spec.values.size"], expected)
+
+
+def test_generated_edits_of_distant_lines_have_their_own_outcomes():
+    for seed in range(50):
+        rng = random.Random(seed)
+        base, hotfix, source, expected = {}, {}, {}, {}
+        for name in ("a.tf", "b.tf"):
+            outcomes = rng.choices(list(EditOutcome), weights=[20, 2, 1], k=10)
+            expected[name] = max(outcomes)
+            # The hotfix either changes a block's `size` from 1 to 2, or adds it.
+            old_lines = rng.choices([[b"size = 1"], []], k=len(outcomes))
+            new_lines = [
+                ([b"size = 2"], [b"size = 3"], old)[each] for each, old in zip(outcomes, old_lines, strict=True)
+            ]
+            base[name] = blocks(name, old_lines)
+            hotfix[name] = blocks(name, [[b"size = 2"]] * len(outcomes))
+            source[name] = blocks(name, new_lines)
+        assert compare(base, hotfix, source) == expected, f"seed {seed}"
+
+
+def blocks(name, sizes):
+    """Return a block around each list of `size` lines. Each setting's name is unique to its block."""
+    lines = ([b"block {", b"first = 1", *size, b"last = 1", b"}"] for size in sizes)
+    return [f"{name}{number}".encode() + line for number, block in enumerate(lines) for line in block]
+
+
+def test_an_edit_does_not_examine_all_other_edits(monkeypatch):
+    examined = []
+    names = hotfix_edits._names
+    monkeypatch.setattr(hotfix_edits, "_names", lambda lines: examined.extend(lines) or names(lines))
+    base = blocks("a", [[]] * 200)
+    hotfix = blocks("a", [[b"size = 2", b"zone = a"]] * 200)
+    source = blocks("a", [[b"size = 3", b"zone = a"]] * 200)
+    assert compare({"a": base}, {"a": hotfix}, {"a": source}) == {"a": REWRITTEN}
+    assert len(examined) <= len(source)
