@@ -99,7 +99,7 @@ def _unit_files(name: str, *, is_released: bool) -> dict[str, str]:
     spec = {
         "files": [f"inputs/{name}.txt"],
         "values": {"image": f"registry.example/app:{tag}", "replicas": "{{ values.replicas }}"},
-        "command": ["/bin/true"],
+        "command": ["/bin/true", "{{ environment.metadata.name }}"],
     }
     return {f"units/{name}.yaml": unit_document("Command", name, spec), f"inputs/{name}.txt": content}
 

@@ -103,18 +103,21 @@ def _image(value: str) -> re.Match[str] | None:
 
 def _fields(written: object, resolved: object, pointer: str, skipped: Collection[str]) -> Iterator[str]:
     """Search the resolved spec, because a driver can add fields. Only the written one shows the references."""
-    if isinstance(written, dict) and is_reference(written):  # The first check is faster, and most values fail it.
-        source = written.get("fromUnit", {})
-        names = (pointer, str(source.get("output", "")))
-        if "fromPromotion" in written or "artifact" in source or any(map(_is_version_name, names)):
-            yield pointer
-    elif isinstance(resolved, dict | list):
-        written_items = _items(written)
-        for key, item in _items(resolved).items():
-            if (child := _child_pointer(pointer, key)) not in skipped:
-                yield from _fields(written_items.get(key), item, child, skipped)
-    elif type(resolved) in (str, int, float) and _is_version_name(pointer):  # not a switch such as `requireDigest`
-        yield pointer
+    written_items = _items(written)
+    for key, item in _items(resolved).items():
+        child = _child_pointer(pointer, key)
+        if child in skipped:
+            continue
+        original = written_items.get(key)
+        if isinstance(original, dict) and is_reference(original):  # The first check is faster, and most values fail it.
+            source = original.get("fromUnit", {})
+            names = (child, str(source.get("output", "")))
+            if "fromPromotion" in original or "artifact" in source or any(map(_is_version_name, names)):
+                yield child
+        elif isinstance(item, (dict, list)):
+            yield from _fields(original, item, child, skipped)
+        elif type(item) in (str, int, float) and _is_version_name(child):  # not a switch such as `requireDigest`
+            yield child
 
 
 def _items(value: object) -> Mapping[str | int, object]:
