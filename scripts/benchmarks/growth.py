@@ -1,11 +1,21 @@
 """Growth of CPU time and memory when one dimension of a project is ten times as large."""
 
+import json
 import shutil
 from collections.abc import Callable, Iterator
+from functools import partial
 
 from scripts.benchmarks.measure import Sample, middle
 from scripts.benchmarks.rows import Bench, Row
-from scripts.benchmarks.workloads import IDEMPOTENT, TEARDOWN, NylWorld, environment_names, select, unit_document
+from scripts.benchmarks.workloads import (
+    ENVIRONMENT,
+    IDEMPOTENT,
+    TEARDOWN,
+    NylWorld,
+    environment_names,
+    select,
+    unit_document,
+)
 from tests.support.servers.http_git import serve
 
 _FACTOR = 10
@@ -33,13 +43,22 @@ def growth(bench: Bench) -> Iterator[Row]:
 
 
 def input_growth(bench: Bench) -> Iterator[Row]:
-    """Multiply the files, environments, secrets, log, plan and `for_each` items by ten."""
+    """Multiply the files, environments, secrets, log, plan, `for_each` items and a hotfix's edits by ten."""
     yield from _compare(bench, "files", 3000, _files)
     yield from _compare(bench, "environments", 8, _environments)
     yield from _compare(bench, "secrets", 50, lambda bench, count: _log(bench, secrets=count, lines=30_000))
     yield from _compare(bench, "log lines", 30_000, lambda bench, count: _log(bench, secrets=50, lines=count))
     yield from _compare(bench, "planned resources", 80, _plan)
     yield from _compare(bench, "for_each items", 500, _items)
+    yield from hotfix_growth(bench)
+
+
+def hotfix_growth(bench: Bench) -> Iterator[Row]:
+    """Multiply the lines or files that a hotfix edits by ten. This is also part of `input-growth`."""
+    yield from _compare(bench, "lines, every second one changed", 10_000, partial(_hotfix, _alternating_lines))
+    yield from _compare(bench, "lines, one block replaced", 10_000, partial(_hotfix, _replaced_block))
+    yield from _compare(bench, "lines of a lock file", 10_000, partial(_hotfix, _lock_file))
+    yield from _compare(bench, "changed files", 500, partial(_hotfix, _small_files))
 
 
 def _compare(bench: Bench, dimension: str, size: int, jobs: Callable[[Bench, int], _Jobs]) -> Iterator[Row]:
@@ -135,3 +154,53 @@ def _root(bench: Bench, resources: str) -> NylWorld:
         "unit.yaml": unit_document("OpenTofu", "root", spec),
     }
     return NylWorld.with_files(folder, bench.nyl, files)
+
+
+def _hotfix(files: Callable[[int, int], dict[str, str]], bench: Bench, count: int) -> _Jobs:
+    """`files` returns the unit's files for a size and a version: 1 on `main`, and 2 in the hotfix."""
+    spec = {"command": "true", "files": ["config/**"], "idempotent": True}
+    declarations = {
+        "bench.yaml": ENVIRONMENT.replace("spec: {", "spec: {protectedRefs: [main, hotfix], "),
+        "unit.yaml": unit_document("Command", "app", spec),
+    }
+    world = NylWorld.with_files(bench.folder / "growth", bench.nyl, declarations | files(count, 1))
+    world.reconcile().once()
+    world.git("switch", "-qc", "hotfix")
+    world.write(files(count, 2))
+    world.git("commit", "-qam", "Fix")
+    world.git("push", "-q", "origin", "hotfix")
+    world.git("switch", "-q", "main")
+    world.reconcile("--source", "hotfix").once()
+    world.write({"config/other": "added = true\n"})
+    world.push("Add another file")
+    yield "reconcile without the hotfix", world.program("reconcile", "-e", "bench", exits=(2,)).once()
+    world.write(files(count, 2))
+    world.push("Squash the hotfix")
+    yield "reconcile after the squash", world.program("reconcile", "-e", "bench").once()
+
+
+def _alternating_lines(count: int, version: int) -> dict[str, str]:
+    return {"config/app": "".join(f"key{number} = {version if number % 2 else 1}\n" for number in range(count))}
+
+
+def _replaced_block(count: int, version: int) -> dict[str, str]:
+    block = range(count // 10, count - count // 10)
+    return {"config/app": "".join(f"key{number} = {version if number in block else 1}\n" for number in range(count))}
+
+
+def _lock_file(count: int, version: int) -> dict[str, str]:
+    """Each package has eight lines, most of which others repeat. The hotfix upgrades every third package."""
+    packages = {}
+    for number in range(count // 8):
+        major = version if number % 3 == 0 else 1
+        packages[f"package{number}"] = {
+            "version": f"{major}.{number % 37}.0",
+            "integrity": f"sha512-{major}{number * 7919:08x}",
+            "dev": True,
+            "dependencies": {f"package{number * number % 151}": "^1.0.0"},
+        }
+    return {"config/package-lock.json": json.dumps(packages, indent=2)}
+
+
+def _small_files(count: int, version: int) -> dict[str, str]:
+    return {f"config/{number}": f"name = app{number}\nsize = {version}\nzone = a\n" for number in range(count)}
