@@ -50,7 +50,7 @@ RELEASED_KEYWORDS = {
 INTERNAL_TYPES = {
     *("OutputLoss", "PlanSection", "Volume"),  # in the fields that are marked "Internal"
     *("Project", "SourceProject"),  # for the kinds that render the project's resources
-    *("CacheTable", "Masker", "RunnerValues", "TreeListing"),  # nyl creates them, and a driver at most passes them on
+    *("CacheTable", "Masker", "Recording", "RunnerValues", "TreeListing"),  # a driver at most passes them on
     "Exit",  # `Code.exit`, which only the command line uses
 }
 

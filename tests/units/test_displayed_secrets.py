@@ -74,7 +74,8 @@ def test_a_setting_from_yamlencode_stays_readable():
 
 def test_the_runner_masks_a_tokens_end_but_no_setting():
     masked = {command.removeprefix("::add-mask::") for command in mask_commands([SECRET_FILE, TOKEN], ())}
-    assert masked == {"token: correct-horse", TOKEN, TOKEN[-32:]}
+    assert masked >= {"token: correct-horse", "correct-horse", TOKEN, TOKEN[-32:]}
+    assert not any(text in PUBLIC_FILE for text in masked)
 
 
 @pytest.mark.parametrize("secret", [f"{TOKEN}\n", f"Bearer {TOKEN}", f'{{"token":"{TOKEN}"}}'])

@@ -35,8 +35,8 @@ def release_fields(documents: Iterable[DesiredUnit]) -> list[str]:
     """Return the pointers at which any of a unit's documents has a release value."""
     found: set[str] = set()
     for document in documents:
-        is_terraform = traits_of(document.unit).has_terraform_state
-        skipped = _OTHER_FIELDS | {_TOOL_VERSION} if is_terraform else _OTHER_FIELDS
+        traits = traits_of(document.unit)
+        skipped = _OTHER_FIELDS | {_TOOL_VERSION} if traits.has_terraform_state else _OTHER_FIELDS
         found.update(_fields(document.spec, document.resolved_spec, "", skipped))
     # One stage may promote a whole object, such as `image`, of which another stage pins `image.tag`.
     return sorted(field for field in found if found.isdisjoint(pointers.with_parents(field)[:-1]))

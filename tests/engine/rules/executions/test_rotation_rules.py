@@ -1,10 +1,12 @@
 """A rotation is redeployed only if every unit that keeps the secret can receive it."""
 
+from nyl.engine.model.run_causes import RunCause, Trigger
 from nyl.engine.rules.executions.decision import Decision, DecisionStatus, decide_rotation
 from nyl.engine.rules.executions.rotations import OldSecret, Response, withheld_keys
 from tests.engine.rules.tables import table
 
 WEB = OldSecret("web", "password", "v1", Response.RUNS)
+ROTATED = Trigger(RunCause.SECRET, ("~token",))
 
 
 @table(
@@ -31,7 +33,7 @@ def test_a_unit_does_not_run_for_one_secret_while_another_is_withheld(response, 
 @table(
     "status, keys, expected",
     {
-        "rotated": (DecisionStatus.CURRENT, ["token"], Decision(DecisionStatus.READY, "secret token changed")),
+        "rotated": (DecisionStatus.CURRENT, ["token"], Decision(DecisionStatus.READY, "secret token changed", ROTATED)),
         "not rotated": (DecisionStatus.CURRENT, [], Decision(DecisionStatus.CURRENT)),
         "failed": (DecisionStatus.FAILED, ["token"], Decision(DecisionStatus.FAILED)),
     },
