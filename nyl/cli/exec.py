@@ -27,8 +27,8 @@ lazy from nyl.cli.shared.view import View
 lazy from nyl.core.exits import Exit
 lazy from nyl.core.streams import print_utf8, write_err
 lazy from nyl.core.system import surroundings
-lazy from nyl.engine.commands.recovery.exec import ExecRequest, exec_unit_tool
-lazy from nyl.engine.commands.recovery.force_unlock import force_unlock
+lazy from nyl.engine.commands.recovery import force_unlock
+lazy from nyl.engine.commands.recovery.exec import OPERATION, ExecRequest, exec_unit_tool
 lazy from nyl.engine.run.state_operations import StateOperation
 lazy from nyl.git.config import Identity
 
@@ -62,8 +62,6 @@ def command(
     A command that changes the state is a repair: after `nyl resume`, the unit's next execution requires approval with a
     change digest. The tool's output goes to stdout, and nyl's messages go to stderr.
     """
-    from nyl.engine.commands.recovery.exec import OPERATION
-
     print_utf8()
     output = ToolOutput()
     request = ExecRequest(
@@ -93,10 +91,8 @@ def force_unlock_command(environment: str, unit: str, output: str, lock_id: str)
     LOCK_ID is in the error of the run that found the state locked. First make sure that the lock's holder has stopped,
     because two applies at the same time can corrupt the state. The command fails while a nyl run executes the unit.
     """
-    from nyl.engine.commands.recovery.force_unlock import OPERATION
-
     return run_leased(
-        lambda workspace: force_unlock(workspace, environment, unit, lock_id),
+        lambda workspace: force_unlock.force_unlock(workspace, environment, unit, lock_id),
         View(Form(output), environment=environment),
-        OPERATION,
+        force_unlock.OPERATION,
     )

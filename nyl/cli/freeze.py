@@ -18,7 +18,7 @@ lazy from nyl.action.github_run import with_reviewers
 lazy from nyl.cli.shared.invocation import run_state_operation
 lazy from nyl.core.clock import Instant, parse_duration
 lazy from nyl.core.exits import Exit
-lazy from nyl.engine.commands.recovery.freeze import unfreeze
+lazy from nyl.engine.commands.recovery.freeze import freeze, unfreeze
 lazy from nyl.engine.run.state_operations import StateOperation
 lazy from nyl.git.config import Identity
 
@@ -69,8 +69,6 @@ def command(
     """
     if not reason.strip():
         raise click.UsageError("A freeze requires --reason TEXT.")
-    from nyl.engine.commands.recovery.freeze import freeze
-
     operation = StateOperation("freeze", environment, author, wait_lease)
     return run_state_operation(
         operation, lambda workspace: freeze(workspace, with_reviewers(workspace, operation), reason, until), output

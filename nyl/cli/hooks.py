@@ -21,7 +21,14 @@ lazy from nyl.cli.shared.output import Form, emit
 lazy from nyl.core.streams import write_err
 lazy from nyl.engine.commands.hook.pre_push import Push, check_push_from
 lazy from nyl.engine.model.results import Report, ReportKind
-lazy from nyl.git.client_hooks.installation import HookState, HookStatus, install, receives_pushed_refs, uninstall
+lazy from nyl.git.client_hooks.installation import (
+    HookState,
+    HookStatus,
+    install,
+    receives_pushed_refs,
+    status,
+    uninstall,
+)
 lazy from nyl.git.refs import PushedRef, parse_push
 lazy from nyl.report.terminal import wrapped
 
@@ -57,8 +64,6 @@ def install_command(force: bool, output: str) -> Exit:
 @output_option
 def uninstall_command(output: str) -> Exit:
     """Remove the pre-push hook and restore the previous one."""
-    from nyl.git.client_hooks.installation import status
-
     return _report_hooks(
         "uninstall",
         output,
@@ -73,8 +78,6 @@ def status_command(output: str) -> Exit:
 
     The state is installed, called (by another hook), other-hook or absent.
     """
-    from nyl.git.client_hooks.installation import status
-
     return _report_hooks("status", output, lambda repository: _state_of(status(repository)))
 
 

@@ -9,12 +9,13 @@ lazy from contextlib import suppress
 lazy import click
 
 lazy from nyl.cli.completion import register_shells
+lazy from nyl.cli.root import root
 lazy from nyl.cli.shared.diagnosis import diagnose
 lazy from nyl.cli.shared.option_values import target_value
 lazy from nyl.cli.shared.output import Form, emit
 lazy from nyl.cli.shared.raw_arguments import named_reports, operation_name, report_kind, wants_json
 lazy from nyl.cli.shared.step_context import StepContext
-lazy from nyl.cli.signals import ignore_signals, restoring_signals
+lazy from nyl.cli.signals import ignore_signals, interrupting_signals, restoring_signals
 lazy from nyl.core.streams import prepare_streams, write_err, write_out
 lazy from nyl.engine.model.results import Report
 lazy from nyl.report.report_files import Target
@@ -56,10 +57,8 @@ def _ensure_utf8() -> None:
 
 
 def _run(words: list[str], step: StepContext | None = None) -> int:
-    # Import inside the try block so that an interrupt during startup is reported.
+    # The lazy imports are resolved inside the try block, so that an interrupt during startup is reported.
     try:
-        from nyl.cli.signals import interrupting_signals
-
         with interrupting_signals():
             return _command(words, step)
     except SystemExit:  # click exits after shell completion and on a broken pipe
@@ -70,8 +69,6 @@ def _run(words: list[str], step: StepContext | None = None) -> int:
 
 def _command(words: list[str], step: StepContext | None) -> int:
     _prepare_process()  # before the imports, which would otherwise trigger several garbage collections
-    from nyl.cli.root import root
-
     if "_NYL_COMPLETE" in os.environ:  # noqa: TID251 -- click reads it there too
         register_shells()
     result = root.main(args=words, prog_name="nyl", standalone_mode=False, obj=step)

@@ -17,6 +17,7 @@ from nyl.git.refs import PushedRef
 from nyl.report.pushes import for_terminal, leaving_line, plan_chunks, push_line
 lazy from nyl.cli.shared.output import Form, emit
 lazy from nyl.engine.commands.hook.push_plans import plan_push
+lazy from nyl.engine.commands.project.validate import validate
 lazy from nyl.engine.model.requests import Selection, ValidateRequest
 lazy from nyl.engine.model.results import Report, ReportKind
 lazy from nyl.engine.prepare.repository.workspace import Workspace, worktree_projects
@@ -68,8 +69,6 @@ def _show_plan(around: Surroundings, root: Path, checked: CheckedProject, remote
 
 
 def _validate(process: Surroundings, folder: Path) -> Report:
-    from nyl.engine.commands.project.validate import validate
-
     try:
         workspace = Workspace.open(folder, process.environ, process.clock, lambda event: None)
         return validate(workspace, ValidateRequest(Selection()))

@@ -20,6 +20,7 @@ lazy from nyl.cli.shared.invocation import run_operation
 lazy from nyl.cli.shared.output import Form
 lazy from nyl.cli.shared.view import View
 lazy from nyl.core.exits import Exit
+lazy from nyl.engine.commands.status.status import status
 lazy from nyl.engine.model.requests import Selection, StatusRequest
 lazy from nyl.engine.model.results import ReportKind
 lazy from nyl.report.report_files import Target, TargetForm
@@ -45,8 +46,6 @@ def command(selected: Selection, revision: str | None, output: str, targets: Seq
         selected = replace(selected, names=(only_environment(),))
     if revision is not None and len(selected.names) != 1:
         raise click.UsageError("--revision takes exactly one environment, named with -e.")
-    from nyl.engine.commands.status.status import status
-
     view = View(Form(output), targets, as_text=overview_text if selected.is_empty else report_text)
     if view.is_interactive:
         layout = terminal_overview if selected.is_empty else terminal_chunks

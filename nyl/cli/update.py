@@ -5,16 +5,16 @@ import click
 from nyl.cli.lazy import Entry, LazyGroup, examples
 from nyl.cli.shared.name_completion import target_names
 from nyl.cli.shared.options import output_option, single_option
-lazy from nyl.action.setup.workflows import update_github, update_text
+lazy from nyl.action.setup import workflows
 lazy from nyl.cli.shared.editors import setting_lines
 lazy from nyl.cli.shared.invocation import run_operation
 lazy from nyl.cli.shared.output import Form
 lazy from nyl.cli.shared.view import View
 lazy from nyl.core.exits import Exit
-lazy from nyl.engine.commands.project.edit import update_source_locks
+lazy from nyl.engine.commands.project import edit
 lazy from nyl.engine.model.results import Report, ReportKind
 lazy from nyl.engine.prepare.repository.workspace import Workspace
-lazy from nyl.engine.trees.cluster import update_cluster
+lazy from nyl.engine.trees import cluster
 lazy from nyl.project.scaffold.action_reference import is_action_reference
 lazy from nyl.project.scaffold.editors import write_schemas
 lazy from nyl.project.scaffold.workflow_check import LOCAL_ACTION
@@ -51,13 +51,11 @@ def cluster_command(name: str, context: str | None, output: str) -> Exit:
     Sets kubeVersion and apiVersions in spec.kubernetes to the values that Argo CD passes to Helm charts. Formatting and
     comments are preserved. Requires kubectl, and does not change the cluster.
     """
-    from nyl.engine.trees.cluster import OPERATION
-
     return run_operation(
-        lambda workspace: update_cluster(workspace, name, context),
+        lambda workspace: cluster.update_cluster(workspace, name, context),
         ReportKind.OPERATION,
         View(Form(output), as_text=_cluster_text),
-        OPERATION,
+        cluster.OPERATION,
     )
 
 
@@ -77,17 +75,15 @@ def github_command(check_only: bool, force: bool, action: str | None, output: st
     The setup action is yours, and is written only if it is missing. A project that uses the action without
     nyl-reconcile.yml gains no workflows; `nyl init --github` adds them.
     """
-    from nyl.action.setup.workflows import OPERATION
-
     if check_only and force:
         raise click.UsageError("--check cannot be combined with --force.")
     if action is not None and action != LOCAL_ACTION and not is_action_reference(action):
         raise click.BadParameter(f"{action!r} is not of the form OWNER/REPO@REF.", param_hint="--action")
     return run_operation(
-        lambda workspace: update_github(workspace, action, check_only=check_only, force=force),
+        lambda workspace: workflows.update_github(workspace, action, check_only=check_only, force=force),
         ReportKind.OPERATION,
-        View(Form(output), as_text=update_text),
-        OPERATION,
+        View(Form(output), as_text=workflows.update_text),
+        workflows.OPERATION,
     )
 
 
@@ -119,13 +115,11 @@ def source_locks_command(names: tuple[str, ...], target: str | None, check_only:
     OWNER limits the update to Environments, EnvironmentGroups, units, ApplicationGroups and DeploymentTargets with that
     name. Formatting and comments are preserved.
     """
-    from nyl.engine.commands.project.edit import OPERATION
-
     return run_operation(
-        lambda workspace: update_source_locks(workspace, check_only=check_only, target=target, names=names),
+        lambda workspace: edit.update_source_locks(workspace, check_only=check_only, target=target, names=names),
         ReportKind.OPERATION,
         View(Form(output), as_text=_source_locks_text),
-        OPERATION,
+        edit.OPERATION,
     )
 
 

@@ -10,6 +10,7 @@ lazy from nyl.cli.shared.invocation import run_operation
 lazy from nyl.cli.shared.output import Form
 lazy from nyl.cli.shared.view import View
 lazy from nyl.core.exits import Exit
+lazy from nyl.engine.commands.project.validate import validate
 lazy from nyl.engine.model.requests import Selection, ValidateRequest
 lazy from nyl.engine.model.results import ReportKind
 lazy from nyl.report.report_files import Target
@@ -27,8 +28,6 @@ def command(selected: Selection, at: str | None, output: str, targets: Sequence[
 
     Lists all errors and exits 1 if there are any.
     """
-    from nyl.engine.commands.project.validate import validate
-
     request = ValidateRequest(selected, at)
     view = View(Form(output), targets)
     return run_operation(lambda workspace: validate(workspace, request), ReportKind.VALIDATE, view)

@@ -22,6 +22,7 @@ lazy from importlib.metadata import entry_points
 
 from msgspec import Struct
 
+from nyl import __version__
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.project.resources import UNITS, is_reserved
@@ -137,8 +138,6 @@ class DriverRegistry:
 
     def all_kinds(self) -> tuple[KindInfo, ...]:
         """Return every installed kind, sorted. Raises NylError(DRIVER_INVALID)."""
-        from nyl import __version__
-
         kinds = [
             KindInfo(api_version, kind, self.driver(api_version, kind).behavior_version, f"nyl {__version__}")
             for api_version, kind in _BUILT_IN

@@ -38,6 +38,6 @@ def test_a_string_is_found_once_where_two_parts_of_a_long_text_meet(start: int) 
 
 def test_maskers_with_the_same_secrets_share_one_search() -> None:
     secrets = [f"shared-{number:03}" for number in range(50)]
-    with patch("ahocorasick_rs.AhoCorasick", wraps=ahocorasick_rs.AhoCorasick) as build:
+    with patch("nyl.core.text_search.AhoCorasick", wraps=ahocorasick_rs.AhoCorasick) as build:
         masked = {Masker(secrets).mask("token shared-042") for _ in range(5)}
     assert (masked, build.call_count) == ({"token ***"}, 1)

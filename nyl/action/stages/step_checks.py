@@ -16,6 +16,7 @@ from nyl.core.system import Surroundings
 from nyl.engine.model.requests import Selection, StatusRequest
 from nyl.engine.model.results import EnvironmentReport
 from nyl.engine.prepare.states.environment_lookup import environment_named
+lazy from nyl.engine.commands.status.status import status
 
 
 def check_skipped_and_required(inputs: ActionInputs, process: Surroundings) -> None:
@@ -30,8 +31,6 @@ def check_skipped_and_required(inputs: ActionInputs, process: Surroundings) -> N
 
 def check_earlier_stages(environment: str, unit: str, process: Surroundings) -> None:
     """Raise NYL-ACTION-INPUT if `unit`, or any unit for `*`, has changes that an earlier stage has not deployed."""
-    from nyl.engine.commands.status.status import status
-
     workspace = open_workspace(process)
     # Use the stages of the branch that deploys the environment, whichever branch this job runs on.
     branch = rules.release_branch(

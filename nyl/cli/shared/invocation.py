@@ -34,7 +34,7 @@ from nyl.core.exits import Exit
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.streams import kept_stdout, write_err
 from nyl.core.structs import replace
-from nyl.core.system import Surroundings, surroundings
+from nyl.core.system import Spool, Surroundings, surroundings
 from nyl.core.tracing import hide_values
 from nyl.engine.model.events import Event, Listener, UnitOutput
 from nyl.engine.model.requests import ReconcileRequest, TeardownRequest
@@ -135,8 +135,6 @@ def perform(
         with kept_stdout(), _forward_masks(view, environ, progress), progress:
             collector = _DiagnosticCollector(progress, view.printed)
             is_streamed = view.unit_output and streams_output(progress, holds_output=view.holds_output)
-            from nyl.core.system import Spool
-
             workspace = Workspace.open(
                 process.cwd,
                 process.environ,

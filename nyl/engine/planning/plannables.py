@@ -30,7 +30,7 @@ from nyl.state.model.documents import DesiredUnit, ObservedUnit, Work
 from nyl.units.driver import Capability, ReceiptFacts
 from nyl.units.outcomes import Failed, FailureCategory, PlanOutcome
 lazy from nyl.engine.execution.drivers.new_claims import ClaimFinder
-lazy from nyl.units.execution import plan_teardown
+lazy from nyl.units.execution import plan, plan_teardown
 
 if TYPE_CHECKING:  # an empty plan does not import these
     from nyl.engine.execution.drivers.executor import UnitExecutor
@@ -89,8 +89,6 @@ def plannable_execution(survey: Survey, unit: CheckedUnit, resolution: Resolutio
     spec = resolution.resolved_spec or {}
 
     def run_plan(context: UnitContext) -> PlanOutcome:
-        from nyl.units.execution import plan
-
         context.fingerprint = resolution.inputs.fingerprint if resolution.inputs else None
         context.execution_key = resolution.key or ""
         return plan(unit.driver, unit.resolved(prepared.name, spec), context, receipt)

@@ -24,7 +24,7 @@ from nyl.project.files.trees import CommitTree, ProjectTree, WorktreeTree
 from nyl.project.resources import BUILT_IN_API_VERSIONS, FORMAT, LFS_POINTER
 from nyl.project.units import UnitDocument, UnitKinds
 from nyl.project.unreadable import Unreadable, UnreadableCause
-lazy from nyl.project.parsing.documents import ParsedFile
+lazy from nyl.project.parsing.documents import ParsedFile, parse_file
 lazy from nyl.project.parsing.envelope_scan import skipped_documents
 lazy from nyl.project.parsing.envelopes import RawDocument, decode, split_documents
 lazy from nyl.project.parsing.release_texts import literal_part
@@ -167,8 +167,6 @@ class ResourceFiles:
     def _parse(self, paths: Iterable[str]) -> dict[str, ParsedFile]:
         keys = {path: (path, self.identities[path], self._api_versions) for path in paths}
         if missing := [path for path, key in keys.items() if key not in self._parsed_files]:
-            from nyl.project.parsing.documents import parse_file
-
             for path, data in self._tree.read_many(missing).items():
                 self._parsed_files[keys[path]] = parse_file(data, path, self._api_versions)
         return {path: self._parsed_files[key] for path, key in keys.items()}

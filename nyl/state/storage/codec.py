@@ -3,6 +3,7 @@
 import json
 from functools import cache
 from typing import Any
+lazy from importlib.resources import files
 
 from msgspec import Struct
 
@@ -151,8 +152,6 @@ def check_unit(origin: Origin, found: object, expected: str) -> None:
 @cache
 def document_schema(kind: str) -> dict[str, Any]:
     """Return the schema of a kind in `codec.KINDS`. It allows unknown fields, which later versions may add."""
-    from importlib.resources import files  # Cached documents need no schema.
-
     schema: dict[str, Any] = json.loads(files("nyl.state").joinpath("schemas", f"{kind}.json").read_bytes())
     return schema
 

@@ -38,7 +38,7 @@ from nyl.units.publication.expansion import RELEASES, expand, source_paths
 from nyl.units.publication.waiting import TEARDOWN_WAIT_SCHEMA
 from nyl.units.source_project import SourceProject
 lazy from nyl.git.config import comparable_url
-lazy from nyl.units.publication.publish import recheck, verify
+lazy from nyl.units.publication.publish import execute, plan, recheck, verify
 lazy from nyl.units.publication.rendering import render_completion
 lazy from nyl.units.publication.teardown import plan_teardown, tear_down
 
@@ -124,14 +124,10 @@ class KubernetesPublicationDriver:
     @confirms
     def execute(self, unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
         """Commit and push the tree if it changed. If the unit attests `healthy`, wait for the rollout."""
-        from nyl.units.publication.publish import execute
-
         return execute(unit, context)
 
     def plan(self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> PlanOutcome:
         """Return the changes that publishing would make to the branch."""
-        from nyl.units.publication.publish import plan
-
         return plan(unit, context, receipt)
 
     def plan_teardown(self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> PlanOutcome:

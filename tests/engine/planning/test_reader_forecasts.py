@@ -222,7 +222,7 @@ def severity(world, plans, monkeypatch):
         [failure] = (each for each in report.all_diagnostics if each.code is Code.PLAN_FAILED and each.unit == "web")
         return failure.severity
 
-    monkeypatch.setattr("nyl.engine.planning.base_branch.edited_units", lambda *_: {"web"})
+    monkeypatch.setattr("nyl.engine.planning.module_checks.edited_units", lambda *_: {"web"})
     monkeypatch.setattr(OpenTofuDriver, "find_source_error", lambda *_: None)
     plans.update({name: replace(plan, text="") for name, plan in plans.items()}, web=FAILURE)
     declare_root(world, "dev/web", "dev/app", value="v2").commit()

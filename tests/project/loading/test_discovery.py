@@ -277,7 +277,7 @@ def test_trees_with_the_same_files_share_a_project(tmp_path: Path) -> None:
 
 def test_a_file_that_several_commits_share_is_parsed_once(tmp_path, monkeypatch):
     parse = Mock(wraps=documents.parse_file)
-    monkeypatch.setattr(documents, "parse_file", parse)
+    monkeypatch.setattr("nyl.project.loading.resource_files.parse_file", parse)
     finder = Discovery(Kinds(), Cache(None))
     for tag in "abc":
         files = {"changed.yaml": f"{UNIT.replace('web', 'api')}  tag: {tag}\n", "same.yaml": UNIT}

@@ -119,7 +119,7 @@ def test_an_unused_fallback_is_deployed(tofu: Module) -> None:
 def test_other_modules_do_not_read_the_plan(tofu: Module, expression: str, value: str, evaluations: int) -> None:
     tofu.write(LOCAL + resource(expression))
     with (
-        patch.object(scan, "checkout_name_calls", wraps=scan.checkout_name_calls) as evaluate,
+        patch.object(checkout_name, "checkout_name_calls", wraps=scan.checkout_name_calls) as evaluate,
         patch.object(checkout_name, "adds_checkout_name") as read_plan,
     ):
         assert deployed(tofu) == value

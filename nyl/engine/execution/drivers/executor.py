@@ -64,7 +64,7 @@ lazy from nyl.engine.execution.drivers.encrypted_files import guarded
 lazy from nyl.engine.execution.drivers.exclusions import excluded_dependency, excluded_teardown
 lazy from nyl.engine.execution.drivers.policies import PolicyCheck
 lazy from nyl.project.loading.discovery import Project
-lazy from nyl.units.execution import inspect, plan_teardown, recheck, tear_down, verify
+lazy from nyl.units.execution import execute, inspect, plan, plan_teardown, recheck, tear_down, verify
 
 if TYPE_CHECKING:
     from nyl.engine.model.policies import PolicyResult
@@ -110,8 +110,6 @@ class UnitExecutor(Struct, frozen=True):
         allowed: Permission,
     ) -> Outcome:
         """Execute a unit if its plan is `allowed`. `document` has the unit's resolved spec and execution key."""
-        from nyl.units.execution import execute, plan
-
         # A Terragrunt `exclude` block in one of this unit's consumers can exclude this unit too.
         if any(inputs.exclusion for inputs in prepared.inputs.values()):
             exclusion = excluded_dependency(self._contexts.for_exclude_block, prepared, unit.name)

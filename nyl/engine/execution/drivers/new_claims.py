@@ -33,6 +33,7 @@ from nyl.units.driver import Capability, ReceiptFacts
 from nyl.units.outcomes import Failed, FailureCategory, PlanOutcome
 lazy from nyl.engine.prepare.units.units import CheckedUnit
 lazy from nyl.units.context import UnitContext
+lazy from nyl.units.execution import plan
 
 if TYPE_CHECKING:
     from nyl.engine.execution.drivers.executor import UnitExecutor
@@ -53,8 +54,6 @@ class ClaimFinder(Struct):
 
         If the unit's driver cannot plan or reports no claims, return those that follow from the unit's source alone.
         """
-        from nyl.units.execution import plan
-
         try:
             prepared = self._prepare(declared.environment)
         except NylError as error:
@@ -117,8 +116,6 @@ def probe_claims(
       killed. The unit may continue.
     * If it has resources and no reservation, the claim is refused.
     """
-    from nyl.units.execution import plan
-
     name = document.unit.name
     spec = document.resolved_spec
     unit = prepared.units[name]

@@ -7,6 +7,7 @@ from nyl.core.diagnostics import NylError
 from nyl.engine.model.results import Result
 from nyl.engine.prepare.states.states import States
 from nyl.state.model.commit_message import SOURCE_COMMIT, TransitionRecord
+lazy from nyl.state.storage.history import history
 
 _SEARCHED_COMMITS = 500
 _DEPLOYED = (Result.CURRENT, Result.EXECUTED, Result.RECOVERED)
@@ -16,8 +17,6 @@ _READING = Lock()
 
 def returns_to_commit(states: States, environment: str, unit: str, commit: str) -> bool:
     """Apply `was_replaced` to an environment's recent runs. False if the history cannot be read."""
-    from nyl.state.storage.history import history
-
     declared = states.workspace.worktree.environments.get(environment)
     if declared is None:
         return False

@@ -19,6 +19,7 @@ from msgspec import Struct
 from nyl.engine.prepare.repository.content import MAIN
 from nyl.engine.prepare.units.checkouts import CheckoutRequest, UnitCheckouts
 lazy from nyl.core.process.scratch import scratch_folder
+lazy from nyl.git.worktree import checkouts
 lazy from nyl.git.worktree.inotify import Watch
 lazy from nyl.git.worktree.scans import remove
 
@@ -87,10 +88,8 @@ class Slot(Struct):
             return self._reset_empty_directory(request.content.folder)
         key = _checkout_key(index, request)
         if key not in self.checkouts:
-            from nyl.git.worktree.checkouts import ReusableCheckout
-
             directory = self.folder / str(len(self.checkouts))
-            self.checkouts[key] = ReusableCheckout(directory, request.content.repository, self.environ)
+            self.checkouts[key] = checkouts.ReusableCheckout(directory, request.content.repository, self.environ)
         repository_and_submodules = request.available_repositories(all_submodules=all_submodules)
         # Add the settings of Git filters such as git-crypt, for the unit's own Git commands. Then run those filters.
         repositories = request.with_filter_settings(repository_and_submodules)

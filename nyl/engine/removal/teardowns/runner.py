@@ -17,6 +17,7 @@ from nyl.units.driver import ReceiptFacts, TeardownOrder
 from nyl.units.outcomes import TeardownOutcome
 lazy from nyl.engine.execution.drivers.executor import UnitExecutor
 lazy from nyl.engine.execution.drivers.new_claims import ClaimFinder
+lazy from nyl.engine.removal.teardowns import previews
 
 if TYPE_CHECKING:
     from nyl.engine.execution.scheduling.inspection_agenda import ReadRecorded
@@ -51,7 +52,5 @@ def teardown_runner(
     find_claims = ClaimFinder(executor, removals.facts.source_commit)
     if not removals.drivers.is_preview:
         return TeardownRunner(executor.recorded.read, executor.tear_down, executor.claims, find_claims, preview=None)
-    from nyl.engine.removal.teardowns.previews import PreviewTeardowns
-
-    preview = PreviewTeardowns(executor, ledger.observed_of, corrected or {}, rerun_if_incomplete)
+    preview = previews.PreviewTeardowns(executor, ledger.observed_of, corrected or {}, rerun_if_incomplete)
     return TeardownRunner(preview.read, preview.tear_down, executor.claims, find_claims, preview)
