@@ -19,9 +19,9 @@ from typing import Any
 lazy from jsonschema import Draft202012Validator
 
 from nyl.core.pointers import field_path, join, split
-from nyl.core.schema_messages import CUSTOM_REASON, fix_for, reason_for
-from nyl.core.stray_text import NO_BREAK_SPACE, has_no_break_space
 lazy from nyl.core.corrections import Corrector
+lazy from nyl.core.schema_messages import CUSTOM_REASON, fix_for, reason_for
+lazy from nyl.core.stray_text import NO_BREAK_SPACE, has_no_break_space
 
 
 @dataclass(frozen=True)

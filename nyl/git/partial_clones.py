@@ -12,10 +12,10 @@ from tempfile import TemporaryDirectory
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.git.bare import lay_bare
 from nyl.git.refs import without_credentials
 from nyl.git.remote.network import NetworkCommand, fetch_error, run_network_command
 from nyl.git.repository import Repository
+lazy from nyl.git.bare import lay_bare
 
 
 def fetch_trees(repository: Repository, commits: Iterable[str]) -> None:

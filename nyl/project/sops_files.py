@@ -16,9 +16,9 @@ from msgspec import Struct
 from nyl.core.clock import Instant
 from nyl.core.diagnostics import NylError
 from nyl.git.lfs import is_lfs_pointer
-from nyl.project.secret_formats import secret_values
-from nyl.project.secrets import MERGE_CONFLICT, SOPS_MARKER
 lazy from nyl.core.yaml.io import load_documents
+lazy from nyl.project.secret_formats import secret_values
+lazy from nyl.project.secrets import MERGE_CONFLICT, SOPS_MARKER
 
 WHOLE_FILE = ""
 """The key of all values in a file whose keys cannot be read."""

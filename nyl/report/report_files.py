@@ -16,7 +16,7 @@ from nyl.core.diagnostics import Diagnostic, Location, Severity
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
 from nyl.engine.model.results import Action, ReportKind
-from nyl.report.documents import Document
+lazy from nyl.report.documents import Document
 
 _CODES = {code.value: code for code in Code}
 _CHANGING_ACTIONS = frozenset({Action.EXECUTE, Action.TEARDOWN, Action.RETAIN, Action.RELEASE})

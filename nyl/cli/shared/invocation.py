@@ -22,8 +22,6 @@ from msgspec import Struct
 from nyl.action.github_run import on_trusted_checkout, reporting_approvers, require_supported_workflow, reviewer_lookup
 from nyl.cli.lazy import is_verbose
 from nyl.cli.shared.closing_lines import UNIT_RESULT_KINDS, has_failed_deployment, print_summary
-from nyl.cli.shared.diagnosis import diagnose
-from nyl.cli.shared.local_commands import local_diagnostics, local_report
 from nyl.cli.shared.options import works_locally
 from nyl.cli.shared.output import Form, emit
 from nyl.cli.shared.report_writing import check_targets
@@ -46,6 +44,8 @@ from nyl.report.printed_warnings import PrintedWarnings
 from nyl.report.progress import Progress, progress_view, streams_output
 from nyl.report.report_files import Target
 from nyl.report.text import without_streamed_output
+lazy from nyl.cli.shared.diagnosis import diagnose
+lazy from nyl.cli.shared.local_commands import local_diagnostics, local_report
 lazy from nyl.cli.shared.runner_masks import forwarding_masks
 lazy from nyl.engine.commands.incidents.advice import SafeAdvice
 lazy from nyl.engine.prepare.states.facts import with_facts

@@ -7,18 +7,18 @@ from pathlib import Path
 from msgspec import Struct
 
 from nyl.action.github_run import ACTION_COMMAND
-from nyl.cli.shared.local_commands import local_fix
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.sentences import commands_of
 from nyl.core.structs import replace
 from nyl.core.system import write_atomically
 from nyl.engine.model.results import PRUNE, Report
-from nyl.report.documents import json_chunks, report_document
 from nyl.report.findings import with_worded_messages
 from nyl.report.report_files import Target, TargetForm, section_file
 lazy from nyl.action.report_context import markdown_context
 lazy from nyl.action.stages.shared_pauses import with_shared_pauses
+lazy from nyl.cli.shared.local_commands import local_fix
+lazy from nyl.report.documents import json_chunks, report_document
 lazy from nyl.report.html.page import html_text
 lazy from nyl.report.markdown.budget import SUMMARY_LIMIT
 lazy from nyl.report.markdown.comment import comment_text, markdown_text

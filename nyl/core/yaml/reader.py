@@ -27,9 +27,9 @@ from yaml.events import (
 from nyl.core.diagnostics import Location
 from nyl.core.pointers import split
 from nyl.core.text import text_problem
-from nyl.core.yaml.errors import YamlError
 from nyl.core.yaml.limits import DEPTH_LIMIT
 from nyl.core.yaml.scalars import ScalarRefused, ScalarRules, StrictRules, loses_spelling
+lazy from nyl.core.yaml.errors import YamlError
 lazy from nyl.core.yaml.spans import join_surrogates
 lazy from nyl.core.yaml.syntax_fixes import find_stray_text, syntax_fix
 

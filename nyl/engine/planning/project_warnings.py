@@ -7,10 +7,10 @@ from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.engine.model.requests import PlanRequest
 from nyl.engine.prepare.environments.invocation import Invocation
 from nyl.engine.prepare.states.states import States
-from nyl.engine.prepare.states.undeclared_states import undeclared_locations, undeclared_warnings
 from nyl.engine.prepare.units.units import analyzes_sources
 from nyl.project.resources import StateLocation
 lazy from nyl.engine.discovery.missing_units import missing_unit_warnings
+lazy from nyl.engine.prepare.states.undeclared_states import undeclared_locations, undeclared_warnings
 
 
 def removed_environment_warnings(states: States, deployed: Iterable[str]) -> Iterator[Diagnostic]:

@@ -6,13 +6,13 @@ Suppose that the job of commit 1 starts after commit 2 was pushed to `main`. `ne
 
 from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.prepare.repository.remotes import SourceRemote
-from nyl.engine.prepare.repository.runners import ci_run
 from nyl.engine.prepare.repository.source_branch import newer_tips
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.git.history import precedes
 from nyl.git.local_refs import is_checked_out_by_tag, tags_at
 from nyl.git.partial_clones import fetch_trees
 from nyl.state.model.snapshot import StateSnapshot
+lazy from nyl.engine.prepare.repository.runners import ci_run
 
 
 def newer_tip(workspace: Workspace, prepared: PreparedEnvironment, snapshot: StateSnapshot) -> str | None:

@@ -37,12 +37,12 @@ from nyl.engine.rules.promotions.attestations import upstream_runs
 from nyl.engine.rules.removal.former_units import former_units
 from nyl.engine.rules.removal.lifecycle import abandon_command, is_in_progress, is_requested_or_started
 from nyl.git.history import search_history
-from nyl.git.merges import fetch_merge_base
 from nyl.project.resources import Environment
 from nyl.project.units import RenderedUnit, UnitAddress
 from nyl.state.model.documents import DesiredUnit, FormerUnit, LifecycleState
 from nyl.state.model.former_names import former_names
 from nyl.state.model.snapshot import StateSnapshot
+lazy from nyl.git.merges import fetch_merge_base
 
 _ERRORS_BEFORE_STATE_MOVE = (Code.STATE_MISSING, Code.STATE_FOREIGN)
 """The errors from reading a renamed environment's state before `nyl state move` has moved it."""

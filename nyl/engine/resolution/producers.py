@@ -23,13 +23,13 @@ from nyl.engine.prepare.units.units import CheckedUnit, needs_approval_to_rerun
 from nyl.engine.rules.advice.attestations import describe_unmet, preview_retest, unmet_remedy
 from nyl.engine.rules.executions.decision import Decision, DecisionStatus
 from nyl.engine.rules.executions.retests import retriable_tests
-from nyl.engine.rules.promotions.attestation_status import document_reports, may_verify
 from nyl.engine.rules.removal.lifecycle import is_requested_or_started, without_teardown_condition
 from nyl.engine.rules.resources.attempts import has_attempt
 from nyl.project.units import UnitAddress
 from nyl.state.model.attestations import Attestations, declared_names, document_for, receipt_subject
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit, Provenance, Receipt
-from nyl.units.images.artifacts import without_earlier_tags
+lazy from nyl.engine.rules.promotions.attestation_status import document_reports, may_verify
+lazy from nyl.units.images.artifacts import without_earlier_tags
 
 ArtifactReader = Callable[[str, str], Any]
 """Reads an artifact by unit and artifact name."""

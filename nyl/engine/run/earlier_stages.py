@@ -24,7 +24,6 @@ from nyl.engine.prepare.states.states import States
 from nyl.engine.resolution.positions import SourceAncestry, read_latest_position
 from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.rules.promotions.stages import earlier_stages
-from nyl.engine.rules.rollbacks.pause_progress import deployed_commits
 from nyl.engine.rules.rollbacks.stage_messages import StageStop, unchecked_stage_warning
 from nyl.engine.rules.rollbacks.stage_rollbacks import (
     LaterStage,
@@ -42,6 +41,7 @@ from nyl.state.model.documents import Pause
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.store import StateStore
 lazy from nyl.engine.prepare.environments.validation import environment_producers
+lazy from nyl.engine.rules.rollbacks.pause_progress import deployed_commits
 lazy from nyl.engine.run.past_rollbacks import past_rollbacks
 
 

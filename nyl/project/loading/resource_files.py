@@ -23,12 +23,12 @@ from nyl.project.files.paths import excluded_directories
 from nyl.project.files.trees import CommitTree, ProjectTree, WorktreeTree
 from nyl.project.resources import BUILT_IN_API_VERSIONS, FORMAT, LFS_POINTER
 from nyl.project.units import UnitDocument, UnitKinds
-from nyl.project.unreadable import Unreadable, UnreadableCause
 lazy from nyl.project.parsing.documents import ParsedFile, parse_file
 lazy from nyl.project.parsing.envelope_scan import skipped_documents
 lazy from nyl.project.parsing.envelopes import RawDocument, decode, split_documents
 lazy from nyl.project.parsing.release_texts import literal_part
 lazy from nyl.project.parsing.values import DocumentLines, parse_text
+lazy from nyl.project.unreadable import Unreadable, UnreadableCause
 
 SUFFIXES = (".yaml", ".yml", ".json")
 

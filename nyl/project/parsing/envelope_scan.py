@@ -28,7 +28,7 @@ from nyl.project.parsing.envelopes import RawDocument, decode, split_documents, 
 from nyl.project.parsing.kind_schemas import kubernetes_kinds, resource_kinds, unknown_group_fix
 from nyl.project.parsing.values import parse_text
 from nyl.project.resources import BUILT_IN_API_VERSIONS, BUNDLES, COMPONENTS, is_reserved
-from nyl.project.unreadable import Unreadable, UnreadableCause, has_group, is_similar
+lazy from nyl.project.unreadable import Unreadable, UnreadableCause, has_group, is_similar
 
 UNIT_KINDS = ("Command", "KubernetesPublication", "OciImage", "OpenTofu", "Terraform")
 """The built-in unit kinds, listed here so that discovery imports no driver."""

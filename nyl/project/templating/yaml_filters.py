@@ -8,7 +8,7 @@ from typing import Any
 from jinja2 import TemplateRuntimeError, Undefined
 
 from nyl.core.yaml.spans import flow_text
-from nyl.core.yaml.writer import write
+lazy from nyl.core.yaml.writer import write
 
 
 class YamlText(str):

@@ -20,7 +20,7 @@ from nyl.state.model.refs import RunRefKind, StateRefs
 from nyl.state.model.snapshot import RunRef
 from nyl.state.storage.access import StateAccess
 from nyl.state.storage.coordination import RefTips
-from nyl.state.storage.errors import local_lease_unavailable, unpublished
+lazy from nyl.state.storage.errors import local_lease_unavailable, unpublished
 
 
 class LocalWork(Struct, frozen=True):

@@ -29,7 +29,7 @@ from nyl.git.shallow import FULL_DEPTH
 from nyl.git.updates import RefStore
 from nyl.state.model.commit_message import OPERATION, RUN_ID, parse_transition
 from nyl.state.model.refs import StateRefs
-from nyl.state.storage import history_errors
+lazy from nyl.state.storage import history_errors
 
 _MARKERS = "refs/nyl-seen"
 _REFLOG_ENTRIES = 5

@@ -27,8 +27,8 @@ from nyl.state.storage.access import StateAccess
 from nyl.state.storage.agreement import RECENT_COMMITS, BranchComparison
 from nyl.state.storage.codec import Origin, corrupt
 from nyl.state.storage.coordination import RefTips
-from nyl.state.storage.errors import NotInitialized, not_copied, state_missing, state_moved
-from nyl.state.storage.history_errors import branches_deleted, branches_disagree
+lazy from nyl.state.storage.errors import NotInitialized, not_copied, state_missing, state_moved
+lazy from nyl.state.storage.history_errors import branches_deleted, branches_disagree
 
 
 def read_snapshot(access: StateAccess, fetched: RefTips) -> StateSnapshot:

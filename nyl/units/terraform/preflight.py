@@ -30,11 +30,11 @@ from nyl.units.driver import ExecutionContext
 from nyl.units.terraform.analysis.configuration import Module, parse_module
 from nyl.units.terraform.backend import DEFAULT_WORKSPACE, Backend
 from nyl.units.terraform.inputs import SOURCE
-from nyl.units.terraform.overrides import Override, file_assignments, find_override
 from nyl.units.terraform.state_names import state_location
 from nyl.units.terraform.workdir import module_files
 from nyl.units.terraform_arguments import SCOPE, STOPPING, options_in
 from nyl.units.withheld import Preflight, Start, UnitOperation, Withheld
+lazy from nyl.units.terraform.overrides import Override, file_assignments, find_override
 lazy from nyl.units.terraform.terragrunt.checks import read_config, withheld_by_terragrunt
 
 _CLI_ARGS = "TF_CLI_ARGS"

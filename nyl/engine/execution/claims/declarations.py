@@ -13,12 +13,12 @@ from functools import partial
 from nyl.core.diagnostics import NylError, Problems
 from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.repository.workspace import Workspace
-from nyl.engine.prepare.units.declared_claims import declared_claimants
 from nyl.engine.rules.resources import claims as rules
 from nyl.engine.rules.resources.claims import Claimant, ClaimIndex, Declarations
 from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import Work
-from nyl.units.claims import ABSENT
+lazy from nyl.engine.prepare.units.declared_claims import declared_claimants
+lazy from nyl.units.claims import ABSENT
 
 
 class DeclaredClaims:

@@ -31,20 +31,20 @@ from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.core.structs import replace
 from nyl.engine.execution.claims.declarations import DeclaredClaims
 from nyl.engine.execution.claims.owner_index import OwnerIndex
-from nyl.engine.execution.claims.owners import claims_from_source
 from nyl.engine.execution.claims.successors import FindClaims, SuccessorCheck
 from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.history.recorded_units import RecordedUnits
 from nyl.engine.prepare.states.states import States
-from nyl.engine.prepare.units.declared_claims import claim_namespace, has_claims
 from nyl.engine.prepare.units.units import CheckedUnit
-from nyl.engine.rules.resources import claim_conflicts, claim_continuity
 from nyl.engine.rules.resources import claims as rules
 from nyl.engine.rules.resources.claims import Claimant, ClaimIndex
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import Claims, DeletionReason, DesiredUnit, ObservedUnit, Work
-from nyl.units.claims import ABSENT
+lazy from nyl.engine.execution.claims.owners import claims_from_source
+lazy from nyl.engine.prepare.units.declared_claims import claim_namespace, has_claims
+lazy from nyl.engine.rules.resources import claim_conflicts, claim_continuity
+lazy from nyl.units.claims import ABSENT
 
 
 class Request(Struct, frozen=True):

@@ -7,13 +7,13 @@ nyl's state for `prod`, which is read only when a check first needs it.
 from functools import cached_property
 
 from nyl.core.diagnostics import NylError
-from nyl.engine.execution.claims import owners as claim_owners
 from nyl.engine.prepare.history.recorded_units import RecordedUnits
 from nyl.engine.prepare.states.states import States
 from nyl.engine.rules.resources import claims as rules
 from nyl.engine.rules.resources.claims import Claimant, ClaimIndex
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.state.model.documents import Claims
+lazy from nyl.engine.execution.claims import owners as claim_owners
 
 
 class OwnerIndex:

@@ -11,11 +11,11 @@ from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.execution.claims.declarations import DeclaredClaims
 from nyl.engine.execution.claims.owner_index import OwnerIndex
-from nyl.engine.rules.resources import claim_conflicts
 from nyl.engine.rules.resources import claims as rules
 from nyl.engine.rules.resources.claims import Claimant, ClaimIndex
-from nyl.engine.rules.resources.successors import successor_error, unknown_claims_error, unproven_units
 from nyl.state.model.documents import Claims
+lazy from nyl.engine.rules.resources import claim_conflicts
+lazy from nyl.engine.rules.resources.successors import successor_error, unknown_claims_error, unproven_units
 
 FindClaims = Callable[[Claimant], Claims | str]
 """Asks a declared unit's driver for its claims. Returns them, or the reason that they cannot be read."""

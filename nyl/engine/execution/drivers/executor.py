@@ -26,7 +26,6 @@ from nyl.core.process.workers import Job, WorkerPool
 from nyl.core.structs import replace
 from nyl.engine.execution.claims.guard import ClaimGuard
 from nyl.engine.execution.drivers.contexts import DriverContexts, add_execution_facts, add_remote_state_facts
-from nyl.engine.execution.drivers.plan_checks import apply_after_separate_plan, apply_with_submitted_plan
 from nyl.engine.execution.drivers.unlisted_reads import receipt_reads
 from nyl.engine.execution.drivers.withheld_variables import WithheldVariables, targets_of
 from nyl.engine.model.events import Announcement, OutputEnded
@@ -62,6 +61,7 @@ from nyl.units.withheld import Start, UnitOperation, database_warnings
 lazy from nyl.engine.execution.drivers.deleted_images import deleted_image_failure, may_roll_back
 lazy from nyl.engine.execution.drivers.encrypted_files import guarded
 lazy from nyl.engine.execution.drivers.exclusions import excluded_dependency, excluded_teardown
+lazy from nyl.engine.execution.drivers.plan_checks import apply_after_separate_plan, apply_with_submitted_plan
 lazy from nyl.engine.execution.drivers.policies import PolicyCheck
 lazy from nyl.project.loading.discovery import Project
 lazy from nyl.units.execution import execute, inspect, plan, plan_teardown, recheck, tear_down, verify

@@ -7,15 +7,15 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Clauses, Sentence
 from nyl.engine.model.results import Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, Stop
-from nyl.engine.rules.advice.next_steps import (
+from nyl.engine.rules.commits.ancestry import tip_warning
+from nyl.engine.rules.executions.older_scripts import waiting_warning
+lazy from nyl.engine.rules.advice.next_steps import (
     also_approving,
     approval_argument,
     execution_step,
     routine_advice,
     varying_plan_advice,
 )
-from nyl.engine.rules.commits.ancestry import tip_warning
-from nyl.engine.rules.executions.older_scripts import waiting_warning
 
 
 def approval_warnings(environment: str, units: Sequence[UnitReport]) -> tuple[Diagnostic, ...]:

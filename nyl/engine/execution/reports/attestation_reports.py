@@ -12,8 +12,8 @@ from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.advice.attestations import failed_attestations, outdated_attestations
 from nyl.engine.rules.executions.decision import DecisionStatus
 from nyl.engine.rules.executions.retests import retriable_tests
-from nyl.engine.rules.promotions.attestation_status import declared_attestation_reports
 from nyl.engine.rules.runs.ledger import Ledger
+lazy from nyl.engine.rules.promotions.attestation_status import declared_attestation_reports
 
 
 class AttestationReports(Struct, frozen=True):

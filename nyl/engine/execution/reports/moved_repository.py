@@ -7,7 +7,6 @@ from collections.abc import Mapping
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
-from nyl.core.manual import MOVE_OR_REWRITE
 from nyl.core.sentences import Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.prepare.environments.environment import PreparedEnvironment
@@ -16,6 +15,7 @@ from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.executions.decision import DecisionStatus
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.git.config import is_other_repository
+lazy from nyl.core.manual import MOVE_OR_REWRITE
 
 _TREE = "tree"
 

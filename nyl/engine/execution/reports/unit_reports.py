@@ -13,7 +13,6 @@ import nyl
 from nyl.core.sentences import Clauses
 from nyl.core.structs import replace
 from nyl.engine.execution.scheduling.record_changes import input_changes_of
-from nyl.engine.model.causes import cause_traits
 from nyl.engine.model.results import Action, HeldUnit, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, NeededOptions, Stop, failure_stop, with_terraform_failure_flags
 from nyl.engine.prepare.units.units import CheckedUnit, recovery_policy
@@ -22,15 +21,16 @@ from nyl.engine.rules.executions.decision import DecisionStatus
 from nyl.engine.rules.executions.drift import drift_of
 from nyl.engine.rules.executions.holds import HeldDeclaration, apply_hold, describe_held_unit, with_pending
 from nyl.engine.rules.executions.rollback_holds import describe_rollback_hold, rollback_hold
-from nyl.engine.rules.promotions.overtaking import has_unmet_test, runs_held_version
 from nyl.engine.rules.recovery.conditions import hold_stop
-from nyl.engine.rules.recovery.evidence import adoptable_run
 from nyl.engine.rules.resources.attempts import is_reverted
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.state.model.attestations import declared_names
 from nyl.state.model.documents import Condition, ConditionState, DesiredUnit, ObservedUnit
 from nyl.units.driver import RecoveryPolicy
 from nyl.units.outcomes import FailureCategory
+lazy from nyl.engine.model.causes import cause_traits
+lazy from nyl.engine.rules.promotions.overtaking import has_unmet_test, runs_held_version
+lazy from nyl.engine.rules.recovery.evidence import adoptable_run
 
 _ACTIONS = {
     DecisionStatus.CURRENT: Action.NONE,

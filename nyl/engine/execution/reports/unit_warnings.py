@@ -17,8 +17,8 @@ from nyl.engine.resolution.producers import Unavailable
 from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.executions.drift import drift_warnings
 from nyl.engine.rules.recovery.conditions import condition_warning, with_abandon_teardown_fix
-from nyl.engine.rules.recovery.steps import retry_command, unchanged_command
 from nyl.project.resources import EnvironmentSource
+lazy from nyl.engine.rules.recovery.steps import retry_command, unchanged_command
 
 
 def resolution_diagnostics(

@@ -16,7 +16,6 @@ from msgspec import Struct
 import nyl
 from nyl.core.canonical import digest
 from nyl.core.clock import Instant
-from nyl.core.ids import new_id
 from nyl.core.structs import replace
 from nyl.engine.prepare.repository.sources import Source
 from nyl.engine.prepare.units.units import CheckedUnit
@@ -40,6 +39,7 @@ from nyl.state.model.documents import (
 )
 from nyl.state.model.former_names import former_names
 from nyl.units.outcomes import Failed, Succeeded, Uncertain
+lazy from nyl.core.ids import new_id
 lazy from nyl.core.masking import secret_ranges
 lazy from nyl.units.admission import requested_variables
 

@@ -26,12 +26,18 @@ from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
 from nyl.engine.model.unit_graph import reachable
-from nyl.engine.prepare.derived.edges import entry_for, environments_of, find_owners, named_producers, unlinked_warning
 from nyl.engine.prepare.derived.sources import AnalyzedSources
 from nyl.project.resources import Environment
 from nyl.project.templating.units import Rendering
 from nyl.project.units import DEPENDENCY_DIRECTORIES, RenderedUnit, UnitAddress
 from nyl.units.source_analysis import Link
+lazy from nyl.engine.prepare.derived.edges import (
+    entry_for,
+    environments_of,
+    find_owners,
+    named_producers,
+    unlinked_warning,
+)
 
 _WRITE_ENTRY = "add the unit that manages it to `spec.dependsOn`"
 _REMOVE_ENTRY = "if that order is wrong, remove the entry of `spec.dependsOn` or the reference that causes it"

@@ -28,8 +28,8 @@ from nyl.git.commit_details import commits_before_changes
 from nyl.project.loading.discovery import Project
 from nyl.project.loading.resource_files import SUFFIXES
 from nyl.project.resources import Environment
-from nyl.project.unreadable import Unreadable, UnreadableCause
 lazy from nyl.project.parsing.envelope_scan import content_size, encoding_problem, skipped_documents, syntax_problem
+lazy from nyl.project.unreadable import Unreadable, UnreadableCause
 
 _NYL_API_VERSION = re.compile(rb"\.nyl\\?/v\d")
 """Matches the `.nyl/v1` in `units.gitops.nyl/v1`, also if the slash is escaped, as JSON allows."""

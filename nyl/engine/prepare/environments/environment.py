@@ -24,7 +24,6 @@ from nyl.engine.model.unit_graph import Edge, UnitGraph, dependency_order
 from nyl.engine.prepare.environments.declaration_checks import check_environment_readable, unreadable_warnings
 from nyl.engine.prepare.environments.promotion_paths import path_errors
 from nyl.engine.prepare.repository.sources import Source
-from nyl.engine.prepare.repository.state_refs import StateBranches
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.prepare.trees.source_projects import SourceProjects
 from nyl.engine.prepare.units.checks import ReferenceScope, UnitLookup, check_units
@@ -42,6 +41,7 @@ from nyl.units.completion import Expansion
 from nyl.units.source_project import SourceProject
 lazy from nyl.engine.prepare.derived.directories import DirectoryEdges
 lazy from nyl.engine.prepare.derived.sources import AnalyzedSources
+lazy from nyl.engine.prepare.repository.state_refs import StateBranches
 
 
 class RenderedEnvironment(Struct, frozen=True):

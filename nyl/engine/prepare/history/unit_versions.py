@@ -18,7 +18,6 @@ from functools import cache
 from nyl.core.diagnostics import NylError, Problems
 from nyl.core.structs import replace
 from nyl.engine.model.references import find_references
-from nyl.engine.prepare.history.declaration_history import DeclarationHistory
 from nyl.engine.prepare.repository.content import MAIN
 from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.sources import allowed_tips
@@ -38,6 +37,7 @@ from nyl.state.model.former_names import former_names
 lazy from nyl.engine.prepare.derived.directories import DirectoryEdges
 lazy from nyl.engine.prepare.derived.resources import ResourceEdges
 lazy from nyl.engine.prepare.derived.sources import AnalyzedSources
+lazy from nyl.engine.prepare.history.declaration_history import DeclarationHistory
 
 SEARCH_DEPTH = 100
 """How many commits of one history are searched for a substitute for a lost commit."""

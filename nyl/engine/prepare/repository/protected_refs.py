@@ -15,15 +15,15 @@ from collections.abc import Sequence
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.core.manual import IF_REWRITTEN
 from nyl.core.sentences import Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.prepare.repository.remotes import SourceRemote
-from nyl.engine.prepare.repository.state_commits import reject_state_commit
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.git.history import fetch_nearby, is_ancestor
 from nyl.git.remote.local import Offline
 from nyl.project.resources import Environment, EnvironmentSource
+lazy from nyl.core.manual import IF_REWRITTEN
+lazy from nyl.engine.prepare.repository.state_commits import reject_state_commit
 
 
 def require_reachable(remote: SourceRemote, environment: Environment, commit: str, revisions: Sequence[str]) -> None:

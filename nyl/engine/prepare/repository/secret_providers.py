@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.project.config import SecretsProviderKind
-from nyl.project.secrets import SecretsProvider, secrets_provider
+lazy from nyl.project.secrets import SecretsProvider, secrets_provider
 lazy from nyl.units.commands.project_programs import ProjectPrograms
 
 

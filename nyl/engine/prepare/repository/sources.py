@@ -32,11 +32,11 @@ from nyl.engine.prepare.repository.protected_refs import (
 from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.source_branch import likeliest_refs
 from nyl.engine.prepare.repository.workspace import Workspace
-from nyl.git.merges import squash_commit
 from nyl.git.worktree.snapshots import WorktreeSnapshot
 from nyl.project.resources import Environment
 from nyl.state.model.documents import Pause
 from nyl.state.model.promotions import PromotionRecord
+lazy from nyl.git.merges import squash_commit
 
 
 class Source(Struct, frozen=True):

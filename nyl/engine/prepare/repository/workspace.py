@@ -40,7 +40,6 @@ from nyl.project.files.paths import local_path
 from nyl.project.files.trees import CommitTree, ProjectTree, WorktreeTree
 from nyl.project.loading.discovery import Discovery, Project
 from nyl.project.resources import Environment
-from nyl.project.secrets import SecretsProvider
 from nyl.project.units import RenderedUnit
 from nyl.units.machine import with_absolute_cli_config
 from nyl.units.registry import DriverRegistry
@@ -48,6 +47,7 @@ lazy from nyl.engine.prepare.repository.state_commits import reject_state_commit
 lazy from nyl.engine.rules.resources.claims import Declarations
 lazy from nyl.project.scaffold.existing_workflows import secret_variables as secret_names_in
 lazy from nyl.project.scaffold.workflow_check import github_files
+lazy from nyl.project.secrets import SecretsProvider
 lazy from nyl.state.model.documents import UnitIdentity
 lazy from nyl.state.model.snapshot import StateSnapshot
 lazy from nyl.units.driver import Driver

@@ -23,7 +23,6 @@ from nyl.engine.prepare.history.recorded_names import RecordedNames
 from nyl.engine.prepare.states.states import States
 from nyl.engine.prepare.units.units import has_directory_dependencies
 from nyl.engine.removal.consumers import readers
-from nyl.engine.removal.consumers.local_producers import WithUid, recorded_producers
 from nyl.engine.rules.removal.declarations import RecordedDrivers
 from nyl.engine.rules.removal.former_units import former_units
 from nyl.engine.rules.removal.lifecycle import is_tombstone
@@ -36,6 +35,7 @@ from nyl.state.model.documents import DesiredUnit, ObservedUnit, Producer
 from nyl.state.model.snapshot import StateSnapshot
 lazy from nyl.engine.prepare.derived.directories import DirectoryEdges
 lazy from nyl.engine.prepare.derived.sources import AnalyzedSources
+lazy from nyl.engine.removal.consumers.local_producers import WithUid, recorded_producers
 
 
 class _ProjectStates(Struct, frozen=True):

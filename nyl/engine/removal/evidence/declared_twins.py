@@ -15,10 +15,10 @@ from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.removal.evidence.look_alikes import LookAlike
 from nyl.engine.rules.resources.attempts import for_teardown
-from nyl.engine.rules.resources.twins import has_same_teardown, have_claims
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.project.units import RenderedUnit, UnitAddress
 from nyl.state.model.documents import Data, DesiredUnit
+lazy from nyl.engine.rules.resources.twins import has_same_teardown, have_claims
 
 
 class DeclaredTwins:

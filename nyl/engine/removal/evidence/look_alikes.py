@@ -21,12 +21,12 @@ from msgspec import Struct
 from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.engine.rules.keys.execution_key import keyed_spec
-from nyl.engine.rules.resources.twins import are_separate
 from nyl.engine.rules.runs.renames import NamesInHistory
 from nyl.project.units import RenderedUnit, UnitAddress, moved_from
 from nyl.state.model.documents import Data, DesiredUnit, LifecycleState
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.driver import Driver
+lazy from nyl.engine.rules.resources.twins import are_separate
 
 _MIN_EQUAL_FIELDS = 2
 """Two specs that differ in one field are similar only if at least this many other fields are equal."""

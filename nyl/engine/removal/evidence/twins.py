@@ -25,17 +25,17 @@ from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.prepare.history.recorded_units import as_checked
 from nyl.engine.prepare.repository.workspace import Workspace
-from nyl.engine.removal.consumers.local_producers import ledger_producers
 from nyl.engine.removal.evidence.declared_twins import DeclaredTwins
 from nyl.engine.removal.evidence.look_alikes import LookAlike, find_look_alikes, is_separate
 from nyl.engine.rules.removal.declarations import RecordedDrivers, can_change_policy, policy_of
 from nyl.engine.rules.removal.teardown_order import needed_producers
 from nyl.engine.rules.resources.attempts import for_teardown, may_exist
-from nyl.engine.rules.resources.twins import reads_own_name, teardown_digest
 from nyl.engine.rules.runs.ledger import Edits, Ledger
 from nyl.engine.rules.runs.renames import NamesInHistory
 from nyl.project.units import DeletionPolicy, UnitAddress
 from nyl.state.model.documents import DesiredUnit, LifecycleState
+lazy from nyl.engine.removal.consumers.local_producers import ledger_producers
+lazy from nyl.engine.rules.resources.twins import reads_own_name, teardown_digest
 
 
 class FoundTwins(Struct, frozen=True):

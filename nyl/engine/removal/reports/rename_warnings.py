@@ -20,12 +20,12 @@ from nyl.engine.model.results import Leaving
 from nyl.engine.model.traits import traits_of
 from nyl.engine.removal.evidence.look_alikes import LookAlike
 from nyl.engine.removal.teardowns.deletions import Deletions
-from nyl.engine.rules.resources.claim_advice import move_steps
 from nyl.engine.rules.resources.claims import recorded_owner
-from nyl.engine.rules.resources.twins import have_claims
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import DesiredUnit
+lazy from nyl.engine.rules.resources.claim_advice import move_steps
+lazy from nyl.engine.rules.resources.twins import have_claims
 
 
 def rename_warnings(deletions: Deletions, leaving: Iterable[Leaving]) -> Iterator[Diagnostic]:

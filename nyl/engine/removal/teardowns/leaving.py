@@ -30,15 +30,15 @@ from nyl.engine.rules.removal.lifecycle import (
     with_successor,
     without_teardown_condition,
 )
-from nyl.engine.rules.removal.requested_teardowns import (
-    TeardownOptions,
-    with_teardown_request,
-    without_unproven_request,
-)
 from nyl.engine.rules.resources.attempts import for_teardown
 from nyl.engine.rules.runs.ledger import Edits, Ledger
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import DesiredUnit
+lazy from nyl.engine.rules.removal.requested_teardowns import (
+    TeardownOptions,
+    with_teardown_request,
+    without_unproven_request,
+)
 
 
 class Marks(Struct, frozen=True):

@@ -22,7 +22,6 @@ from collections.abc import Mapping, Set
 
 from nyl.engine.execution.scheduling.agenda import RunOutcome
 from nyl.engine.model.results import LeavingEffect
-from nyl.engine.removal.consumers.local_producers import current_producers
 from nyl.engine.removal.teardowns.checks import TeardownChecks
 from nyl.engine.removal.teardowns.decisions import DecidedUnit, LeavingUnit, TeardownDecider, broken_decision
 from nyl.engine.removal.teardowns.deletions import Deletions
@@ -32,6 +31,7 @@ from nyl.engine.removal.teardowns.removals import Removals
 from nyl.engine.rules.removal.teardown import READY_OR_UNAPPROVED, TeardownDecision, TeardownStatus
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.state.model.documents import DesiredUnit
+lazy from nyl.engine.removal.consumers.local_producers import current_producers
 
 _NEEDS_NO_TEARDOWN = (
     TeardownStatus.RETAIN,  # The unit becomes a tombstone.

@@ -13,7 +13,6 @@ shows that plan. Otherwise, the step starts with the command that shows the plan
 
 from collections.abc import Iterable
 
-from nyl.core.manual import OUTAGE, VARYING_PLANS
 from nyl.core.sentences import REASON, Clauses, CommandLine, Phrase, Sentence, command, map_commands
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
@@ -21,10 +20,11 @@ from nyl.engine.model.causes import cause_traits
 from nyl.engine.model.results import UnitReport
 from nyl.engine.model.stops import Cause, NeededOptions, Stop
 from nyl.engine.model.traits import presumed_traits
-from nyl.engine.rules.plans.lost_resources import suggested_routine_types
 from nyl.engine.rules.plans.reviewed_plan import new_plan_fix
 from nyl.engine.rules.plans.volumes import keep_step
 from nyl.units.outcomes import ResourceChange
+lazy from nyl.core.manual import OUTAGE, VARYING_PLANS
+lazy from nyl.engine.rules.plans.lost_resources import suggested_routine_types
 
 DIGEST = "<digest>"
 """The placeholder for the digest of a plan that has not been shown."""

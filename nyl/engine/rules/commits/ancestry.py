@@ -19,8 +19,8 @@ from nyl.core.pointers import field_path, join
 from nyl.core.sentences import Phrase, Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
-from nyl.engine.rules.advice.next_steps import newer_commit_step
 from nyl.engine.rules.removal.lifecycle import Kind
+lazy from nyl.engine.rules.advice.next_steps import newer_commit_step
 
 _ABSENT = object()
 

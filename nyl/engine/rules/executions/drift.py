@@ -7,11 +7,11 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import REASON, Sentence, command, parts_of
 from nyl.engine.model.results import Action, Result, UnitReport, UnitState
 from nyl.engine.model.stops import DRIFT, Cause, NeededOptions, Stop
-from nyl.engine.rules.advice.next_steps import execution_step
 from nyl.project.resources import DriftRepair, Environment
 from nyl.state.model.documents import Observation, ObservationType, ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.terraform.layouts.names import is_production
+lazy from nyl.engine.rules.advice.next_steps import execution_step
 
 DRIFTED = "drifted"
 CLEAN = "clean"

@@ -10,7 +10,6 @@ from typing import Any
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
-from nyl.core.manual import IF_REWRITTEN
 from nyl.core.sentences import REASON, Clauses, Phrase, Sentence, command, phrased
 from nyl.engine.model.stops import DRIFT, NeededOptions
 from nyl.engine.rules.executions.decision import (
@@ -24,6 +23,7 @@ from nyl.engine.rules.keys.execution_key import defines_field
 from nyl.project.units import is_forward_only
 from nyl.state.model.documents import DesiredUnit, ObservedUnit
 from nyl.units.driver import Driver
+lazy from nyl.core.manual import IF_REWRITTEN
 
 
 def forward_only_commit(

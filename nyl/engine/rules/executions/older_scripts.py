@@ -17,12 +17,12 @@ from nyl.core.text import enumerated
 from nyl.engine.model.results import UnitReport
 from nyl.engine.model.stops import Cause
 from nyl.engine.model.traits import DriverTraits, traits_of
-from nyl.engine.rules.advice.next_steps import DIGEST, approval_argument
 from nyl.engine.rules.executions.read_files import declares_same_inputs
 from nyl.engine.rules.keys.execution_key import keyed_spec
 from nyl.engine.rules.resources.attempts import has_attempt, last_success
 from nyl.state.model.documents import DesiredUnit, InputRecord, ObservedUnit, Receipt
 from nyl.units.driver import Driver
+lazy from nyl.engine.rules.advice.next_steps import DIGEST, approval_argument
 
 _DECLARATION_ADVICE = (
     "so that later rollbacks do not wait, give a script `idempotent: true` if it is safe to repeat, "

@@ -19,8 +19,8 @@ from nyl.engine.model.results import UnitReport
 from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.rules.executions.rollback_holds import resume_after_fix
 from nyl.engine.rules.plans.approvals import approval_stop
-from nyl.engine.rules.plans.lost_resources import data_losses, unlisted_losses
 from nyl.project.sops_files import WHOLE_FILE, EncryptedValues
+lazy from nyl.engine.rules.plans.lost_resources import data_losses, unlisted_losses
 
 
 class OlderFile(Struct, frozen=True):

@@ -33,11 +33,11 @@ from nyl.engine.rules.plans.ceilings import (
     differing_attributes,
     differing_pointers_by_address,
 )
-from nyl.engine.rules.plans.lost_resources import losses_among, lost_resources, unlisted_losses
 from nyl.engine.rules.plans.permissions import Permission, outline_digest
 from nyl.engine.rules.plans.volumes import loss_text
 from nyl.units.outcomes import AwaitingApproval, Planned, ResourceAction, ResourceChange
 lazy from nyl.engine.model.policies import PolicyResult
+lazy from nyl.engine.rules.plans.lost_resources import losses_among, lost_resources, unlisted_losses
 lazy from nyl.engine.rules.plans.policies import waiver_reason
 
 NOT_REVIEWED = "not covered by the reviewed plan"

@@ -15,20 +15,20 @@ from collections.abc import Iterable, Iterator
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
-from nyl.core.manual import REJECTED_STATE
 from nyl.core.sentences import REASON, Clauses, CommandLine, Phrase, Sentence, command, map_commands, preview_command
 from nyl.core.structs import replace
-from nyl.engine.model.causes import cause_traits
 from nyl.engine.model.results import Action, Result, UnitReport, UnitState
 from nyl.engine.model.stops import END_EXCLUSION, Cause, NeededOptions, Stop
 from nyl.engine.model.traits import presumed_traits
-from nyl.engine.rules.advice.next_steps import ROLLBACK_REASON, execution_step, is_preview_step
 from nyl.engine.rules.advice.repeat_commands import is_rolled_back
 from nyl.engine.rules.executions.rollback_holds import rollback_hold_fix
-from nyl.engine.rules.recovery.steps import after_revert_step, retry_command, unchanged_command
 from nyl.project.resources import EnvironmentSource
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.outcomes import FailureCategory
+lazy from nyl.core.manual import REJECTED_STATE
+lazy from nyl.engine.model.causes import cause_traits
+lazy from nyl.engine.rules.advice.next_steps import ROLLBACK_REASON, execution_step, is_preview_step
+lazy from nyl.engine.rules.recovery.steps import after_revert_step, retry_command, unchanged_command
 lazy from nyl.units.remedies import remedy
 
 _FIXED_IN_SOURCE = (FailureCategory.EXECUTION, FailureCategory.OUTPUTS, FailureCategory.POLICY)

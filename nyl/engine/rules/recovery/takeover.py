@@ -31,12 +31,12 @@ from nyl.core.structs import replace
 from nyl.engine.rules.executions.exec_repairs import repair_of
 from nyl.engine.rules.recovery.dead_run_entries import DeadRunEntry, inherited_entries
 from nyl.engine.rules.recovery.import_decisions import ImportDecision, ImportOutcome, decide_import
-from nyl.engine.rules.recovery.import_warnings import late_warning, superseded_warning
 from nyl.engine.rules.removal.lifecycle import is_cut_short, with_interruption
 from nyl.engine.rules.resources.attempts import has_void_attempts, with_attempts, without_start
 from nyl.state.model.coordination import Break, Checkpoint
 from nyl.state.model.documents import Condition, ConditionState, Data, DesiredUnit, LifecycleState, ObservedUnit, Work
 from nyl.state.model.snapshot import RunRef, StateSnapshot
+lazy from nyl.engine.rules.recovery.import_warnings import late_warning, superseded_warning
 
 
 class ImportedDocuments(Struct, frozen=True):

@@ -19,7 +19,6 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
-from nyl.engine.rules.resources.claim_advice import changes_kind, ownership_fix, separation_advice, transfer_advice
 from nyl.engine.rules.resources.claims import (
     Claimant,
     ClaimIndex,
@@ -29,6 +28,7 @@ from nyl.engine.rules.resources.claims import (
     shared_resource,
 )
 from nyl.state.model.documents import Claims
+lazy from nyl.engine.rules.resources.claim_advice import changes_kind, ownership_fix, separation_advice, transfer_advice
 
 SEPARATE_PREVIEW = (
     "use `{{ environment.metadata.name }}` in the unit's backend key, or in a Command's steps and `claims`"

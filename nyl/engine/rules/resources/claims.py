@@ -26,8 +26,8 @@ from nyl.engine.model.traits import DriverTraits, traits_of
 from nyl.engine.rules.resources.attempts import last_success, may_exist
 from nyl.project.units import RenderedUnit
 from nyl.state.model.documents import Claims, Data, DesiredUnit, ObservedUnit
-from nyl.units.claims import ABSENT, split_serial
 from nyl.units.outcomes import FailureCategory
+lazy from nyl.units.claims import ABSENT, split_serial
 
 UNKNOWN_ID = None
 _EARLIER_REFUSAL = re.compile(r", but unit (\S+) owns it")

@@ -24,9 +24,9 @@ from typing import Any
 
 from msgspec import Struct
 
-from nyl.core.line_diffs import changed_ranges
 from nyl.core.pointers import field_path
-from nyl.engine.rules.commits.reverted_lines import flat_fields, value_lines
+lazy from nyl.core.line_diffs import changed_ranges
+lazy from nyl.engine.rules.commits.reverted_lines import flat_fields, value_lines
 
 Texts = Mapping[str, Sequence[bytes]]
 """The lines of a unit's files and spec fields in one commit, by name, such as `main.tf` or `spec.values.size`."""

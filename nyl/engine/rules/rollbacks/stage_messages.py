@@ -12,8 +12,8 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import REASON, Clauses, CommandLine, Phrase, Sentence, command, listed
 from nyl.core.structs import replace
-from nyl.engine.rules.rollbacks.pause_messages import describe_rollback
 from nyl.engine.rules.rollbacks.stage_rollbacks import RolledBackUnit, StageRollback
+lazy from nyl.engine.rules.rollbacks.pause_messages import describe_rollback
 
 
 class StageStop(Struct, frozen=True):

@@ -13,10 +13,10 @@ from collections.abc import Iterable, Iterator, Mapping, Set
 from msgspec import Struct
 
 from nyl.engine.rules.executions.rollback_holds import has_restored_version, is_rolled_back_unit
-from nyl.engine.rules.rollbacks.pause_progress import restored_units, units_with_undone_release
 from nyl.engine.rules.rollbacks.pauses import Ancestry, contains, has_removed_changes
 from nyl.state.model.documents import DesiredUnit, Hold, ObservedUnit, Pause
 from nyl.state.model.snapshot import StateSnapshot
+lazy from nyl.engine.rules.rollbacks.pause_progress import restored_units, units_with_undone_release
 
 
 class PausedStage(Struct, frozen=True):

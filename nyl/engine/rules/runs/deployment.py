@@ -21,11 +21,14 @@ from nyl.core.clock import Instant
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
 from nyl.engine.model.results import AttestationStatus, DeploymentProblem, Result, UnitReport
-from nyl.engine.rules.promotions.attestation_status import environment_attestation_reports, unit_attestation_reports
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.state.model.attestations import receipts_digest
 from nyl.state.model.documents import Condition, EnvironmentRecord, ObservedUnit, Settled, Work
 from nyl.state.model.snapshot import StateSnapshot
+lazy from nyl.engine.rules.promotions.attestation_status import (
+    environment_attestation_reports,
+    unit_attestation_reports,
+)
 
 Results = Mapping[str, Mapping[str, Any]]
 """The entries of a run's summary, by unit."""
