@@ -4,11 +4,12 @@ A project can need more calls than these: `validate` also renders the local char
 share a cluster.
 """
 
-import json
+import hashlib
 import shlex
 import shutil
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from copy import deepcopy
 from pathlib import Path
 
 import yaml
@@ -31,6 +32,8 @@ _STAGES = ("dev", "staging", "prod")
 _RELEASES = 20
 _ACTION_NAME = "OWNER/nyl"
 _CHART = {"name": "./chart"}
+_VERSIONS_PER_CHART = 40
+"""Helm downloads and parses the whole index for each chart. With 25 charts, it has 1,000 entries and about 1 MB."""
 
 
 def chart_counts(bench: Bench) -> Iterator[Row]:
@@ -69,18 +72,19 @@ def real_charts(bench: Bench) -> Iterator[Row]:
     # Each version plans against its own tree, so that both find only the edit.
     old_world = World(bench.folder / "real-charts-release")
     with chart_server(world.tmp) as server:
-        charts = {archive: _serve(server, archive) for archive in archives}
+        charts = _serve(server, archives)
         for project, nyl in ((world, bench.nyl), (old_world, released)):
             project.environ.update(server.environ)
             _declare_charts(project, charts)
             Program((str(nyl), "reconcile", "-e", "dev"), project.root, project.environ).once()
+        _require_same_manifests(world, old_world)
 
         def plan(nyl: Path, clone: Path, *options: str) -> Sample:
             return Program((str(nyl), "plan", "-e", "dev", *options), clone, world.environ, (0, 2)).once()
 
-        def new_clone() -> Path:
-            shutil.rmtree(world.tmp / "runner", ignore_errors=True)
-            return world.clone("runner", "--depth=1")
+        def new_clone(project: World) -> Path:
+            shutil.rmtree(project.tmp / "runner", ignore_errors=True)
+            return project.clone("runner", "--depth=1")
 
         remote = {
             archive: (chart["name"], "--repo", chart["repository"], "--version", chart["version"])
@@ -89,8 +93,9 @@ def real_charts(bench: Bench) -> Iterator[Row]:
         sides: dict[str, Callable[[], Sample]] = {
             "helm": _template_all(world, remote).once,
             "local": _template_all(world, {archive: [str(archive)] for archive in archives}).once,
-            "new": lambda: plan(bench.nyl, new_clone()),
-            "forced": lambda: plan(bench.nyl, new_clone(), "--unit", "kubernetes", "--reapply"),
+            "new": lambda: plan(bench.nyl, new_clone(world)),
+            "released new": lambda: plan(released, new_clone(old_world)),
+            "forced": lambda: plan(bench.nyl, new_clone(world), "--unit", "kubernetes", "--reapply"),
             "warm": lambda: plan(bench.nyl, world.root),
             "released": lambda: plan(released, old_world.root),
         }
@@ -102,7 +107,8 @@ def real_charts(bench: Bench) -> Iterator[Row]:
                 samples[name].append(sides[name]())
     taken = {name: middle(each) for name, each in samples.items()}
     job = f"plan of one edit in {len(archives)} charts"
-    yield bench.cpu_ratio(f"{job}, new runner", taken["new"], "helm template", taken["helm"], 1.0)
+    yield bench.cpu_ratio(f"{job}, new runner", taken["new"], "helm template", taken["helm"], 0.5)
+    yield bench.cpu_ratio(f"{job}, new runner", taken["new"], bench.release, taken["released new"])
     yield bench.cpu_ratio(f"{job}, new runner", taken["new"], "helm template without downloads", taken["local"])
     yield bench.cpu_ratio(f"{job}, all rendered", taken["forced"], "helm template", taken["helm"])
     yield bench.cpu_ratio(f"{job}, warm cache", taken["warm"], bench.release, taken["released"], 1.2)
@@ -133,15 +139,27 @@ def _require_published(world: World, text: str) -> None:
             sys.exit(f"the merge did not publish {text} to {stage}")
 
 
-def _serve(server: ChartServer, archive: Path) -> dict[str, str]:
-    """Serve a chart from a separate repository, and return its reference."""
-    metadata = yaml.safe_load(unpacked(archive.read_bytes()).files["Chart.yaml"])
-    name = metadata["name"]
-    chart = {"name": name, "version": metadata["version"]}
-    index = {"apiVersion": "v1", "entries": {name: [{**chart, "apiVersion": "v2", "urls": [archive.name]}]}}
-    server.files[f"/{name}/index.yaml"] = json.dumps(index).encode()
-    server.files[f"/{name}/{archive.name}"] = archive.read_bytes()
-    return {"repository": f"{server.url}/{name}", **chart}
+def _require_same_manifests(*worlds: World) -> None:
+    trees = {world.git("rev-parse", "deploy/dev:dev/platform", cwd=world.origin) for world in worlds}
+    if len(trees) > 1:
+        sys.exit("this version and --release published different manifests")
+
+
+def _serve(server: ChartServer, archives: Sequence[Path]) -> dict[Path, dict[str, str]]:
+    """Serve the charts from one repository, whose index also lists earlier versions. Return each chart's reference."""
+    entries = {}
+    references = {}
+    for archive in archives:
+        content = archive.read_bytes()
+        metadata = yaml.safe_load(unpacked(content).files["Chart.yaml"])
+        entry = metadata | {"digest": hashlib.sha256(content).hexdigest(), "urls": [archive.name]}
+        earlier = (deepcopy(entry) | {"version": f"0.0.{number}-old"} for number in range(1, _VERSIONS_PER_CHART))
+        entries[entry["name"]] = [entry, *earlier]
+        server.files[f"/{archive.name}"] = content
+        references[archive] = {"repository": server.url, "name": entry["name"], "version": entry["version"]}
+    # `helm repo index` writes YAML, which Helm parses more slowly than JSON.
+    server.files["/index.yaml"] = yaml.safe_dump({"apiVersion": "v1", "entries": entries}).encode()
+    return references
 
 
 def _template_all(world: World, charts: Mapping[Path, Sequence[str]]) -> Program:
