@@ -33,8 +33,8 @@ def command(environment: str, unit: str | None, limit: int | None, output: str) 
     To find out why a unit ran or how it failed, add --unit. Each row then names the cause, such as a changed field,
     file or secret, and the error.
 
-    SOURCE is the commit to roll back to. Piped and JSON output also list the commit of nyl's state, for
-    `nyl state show --revision`.
+    SOURCE is the commit to roll back to. With --unit, a held or rolled-back unit has its own. Piped and JSON output
+    also list the commit of nyl's state, for `nyl state show --revision`.
     """
     return show_described(
         "history",

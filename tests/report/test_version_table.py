@@ -36,12 +36,24 @@ def test_a_terminal_lists_the_differences_first_with_their_commits():
         "tree        1.2       1.1 (update failed)",
         "  shop/db   db:17     db:17",
         "  shop/web  web:1.2   web:1.1",
-        "  1.2: bbbbbbbb Add search",
-        "  1.1: aaaaaaaa Add paging",
+        "  1.2 in staging: bbbbbbbb Add search",
+        "  1.1 in prod: aaaaaaaa Add paging",
         "dns         cccccccc  cccccccc",
         "",
         "1 of 2 units differs.",
     ]
+
+
+def test_an_equal_version_with_a_commit_of_its_own_names_the_column_that_it_equals():
+    row = VersionRow(
+        "dns", False, {"staging": SAME, "prod": RunningVersion(Mark.HELD, 1, "dddddddd", "d" * 40, "Scale")}
+    )
+    assert lines(row)[1:4] == [
+        "dns   cccccccc  dddddddd (same as staging, held)",
+        "  cccccccc Start",
+        "  dddddddd Scale",
+    ]
+    assert lines(row, columns=30)[3:6] == ["  dddddddd Scale", "    (same as staging)", "    held: prod"]
 
 
 def test_a_narrow_terminal_groups_the_environments_by_version():

@@ -127,6 +127,24 @@ def test_a_rollback_of_a_promotion_marks_only_the_units_that_it_restores(world):
     assert [row["prod"]["mark"] for row in rows(world).values()] == ["rolled back", None]
 
 
+def test_a_unit_that_only_production_still_runs_is_behind(world):
+    deployed(world).git("rm", "-q", "units/network.yaml")
+    world.commit()
+    world.reconcile("-e", "staging")
+    (row,) = world.report("get", "versions", "network").json["details"]["versions"]
+    assert (row["differs"], row["environments"]["prod"]["mark"]) == (True, "behind")
+
+
+def test_a_state_that_cannot_be_read_is_an_error_that_names_its_environment(world):
+    clone = deployed(world).clone("ci", "--depth=1")
+    assert "The state of prod was never read" in world.nyl("get", "versions", "--local", cwd=clone, exits=1).stderr
+    state = world.clone("state", "--branch=nyl/staging/observed")
+    (state / "observed/units/api.yaml").write_text("{{ broken")
+    world.git("-C", state, "commit", "-qam", "Damage")
+    world.git("-C", state, "push", "-q")
+    assert "Cannot read the state of staging" in world.nyl("get", "versions", exits=1).stderr
+
+
 def test_drift_that_production_keeps_is_marked(world):
     edited = world.tmp / "edited"
     service(world.environment("prod"), "api", "1.0", verify=f"test ! -e {edited} || exit 2").initialise("prod")
@@ -204,6 +222,31 @@ def test_each_release_of_a_shared_tree_shows_the_image_that_it_runs(world):
         ["shop/cache", "redis:7.4", "redis:7.2"],
         ["shop/web", *(f"web@{digest[7:19]}" for digest in digests["web"])],
     ]
+
+
+@pytest.mark.long
+def test_trees_are_equal_once_each_target_has_pinned_the_same_tag(world):
+    def pin(stage, tag):
+        cluster.target(stage, "shared", releaseInputs={"shop/web": {"image": {"value": f"web:{tag}"}}})
+
+    def numbers():
+        return [cell["number"] for cell in rows(world, "web")["tree"].values()]
+
+    cluster = shared_tree(world).release("shop", "cache", workload("cache", "redis:7.2"))
+    cluster.release("shop", "web", workload("web", "{{ inputs.image }}"), inputs={"image": {"type": "string"}})
+    for stage in STAGES:
+        pin(stage, "1.0")
+    world.initialise(*STAGES).reconcile("-e", "staging", "-e", "prod")
+    for stage, expected in (("staging", [1, 2]), ("prod", [1, 1])):
+        pin(stage, "1.1")
+        world.commit()
+        world.reconcile("-e", stage)
+        assert numbers() == expected
+
+    cluster.release("shop", "cache", workload("cache", "redis:7.2"), workload("replica", "redis:7.2"))
+    world.commit()
+    world.reconcile("-e", "staging")
+    assert numbers() == [1, 2]
 
 
 def test_a_tree_on_a_shared_branch_is_read_at_its_own_commit_or_else_with_a_warning(world):

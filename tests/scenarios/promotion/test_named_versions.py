@@ -45,17 +45,40 @@ def test_the_question_and_the_hold_name_the_units_commit_whichever_commit_select
 
 
 @pytest.mark.long
-def test_a_version_is_accepted_under_the_origin_that_it_has_in_another_environment(world: World):
-    values = {"values": {"REPLICAS": "{{ values.replicas }}"}}
-    world.environment("dev", values={"replicas": 1}).environment("prod", values={"replicas": 2})
-    mailer(world, "v0", env=values).initialise("dev", "prod")
-    origin = mailer(world, "v1", env=values).commit("Release mailer")
-    own = world.environment("prod", values={"replicas": 3}).commit("Scale")
-    world.reconcile("-e", "dev", "-e", "prod")
-    assert shown(world) == origin
-    mailer(world, "v2", env=values).commit()
+def test_a_pinned_tag_is_restored_by_the_commit_that_its_own_environment_shows(world: World):
+    def pin(staging, prod):
+        world.environment("staging", values={"tag": staging}).environment("prod", values={"tag": prod})
+        commit = world.commit(f"Pin {staging} and {prod}")
+        world.reconcile("-e", "staging", "-e", "prod")
+        return commit
+
+    mailer(world, "v0", env={"values": {"IMAGE": "mailer:{{ values.tag }}"}})
+    world.environment("staging", values={"tag": "1.0"}).environment("prod", values={"tag": "1.0"})
+    world.initialise("staging", "prod")
+    staged, own = pin("1.2", "1.1"), pin("1.2", "1.2")
+    assert (shown(world, "staging"), shown(world)) == (staged, own)
+    pin("1.3", "1.3")
+    assert own.startswith(restores(world, own))
+
+
+@pytest.mark.long
+def test_the_history_of_a_rolled_back_unit_names_the_commit_that_it_runs(world: World):
+    def sources(*options):
+        transitions = world.report("history", *MAILER, *options).json["details"]["transitions"]
+        return [each["source"] for each in transitions if each["source"]]
+
+    mailer(world.environment("prod"), "v0").initialise("prod")
+    good = mailer(world, "v1").commit()
     world.reconcile("-e", "prod")
-    assert own.startswith(restores(world, origin))
+    bad = mailer(world, "v2").commit()
+    world.reconcile("-e", "prod")
+    world.nyl("rollback", *MAILER, "--yes")
+    fixed = mailer(world, "v3").unit("portal").commit()
+    world.reconcile("-e", "prod", exits=(0, 2))
+    assert sources("--limit", "1") == [good]
+    world.nyl("resume", *MAILER)
+    world.reconcile("-e", "prod")
+    assert sources() == [fixed, good, good, bad, good]
 
 
 @pytest.mark.long
@@ -79,6 +102,9 @@ def test_an_origin_selects_among_the_promoted_values_that_one_commit_deployed(wo
         world.reconcile("-e", "prod")
     assert shown(world) == origins["v3"]
 
+    stable = world.git("rev-parse", "origin/stable")
+    refused = world.nyl("rollback", *MAILER, "--revision", stable, "--yes", exits=2).stderr
+    assert [each in refused for each in (f"--revision {stable}..", f"--revision {origins['v1']}")] == [True, True]
     assert origins["v1"].startswith(restores(world, origins["v1"]))
     world.nyl("rollback", *MAILER, "--revision", origins["v1"], "--yes")
     assert "v1" in (world.tmp / "running").read_text()

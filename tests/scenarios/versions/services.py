@@ -79,12 +79,13 @@ class Shop(World):
         self.releases |= {key: number for key in self.releases if key[1] in edited}
         self._merge(f"{service}: release {number}", edited)
 
-    def pin(self, stage):
-        """Pin a new `worker` in `dev`, or the tag of the previous stage in a later one."""
-        earlier = STAGES[max(STAGES.index(stage) - 1, 0)]
-        number = self.releases[earlier, "worker"] + (stage == "dev")
-        self.releases[stage, "worker"] = number
-        self._merge(f"worker: pin {number} in {stage}", SERVICES)
+    def pin(self, *stages):
+        """In one commit, pin a new `worker` in `dev`, and the previous stage's old tag in a later one."""
+        before = dict(self.releases)
+        for stage in stages:
+            earlier = STAGES[max(STAGES.index(stage) - 1, 0)]
+            self.releases[stage, "worker"] = before[earlier, "worker"] + (stage == "dev")
+        self._merge(f"worker: pin in {', '.join(stages)}", SERVICES)
 
     def rename(self, service):
         self.names[service] = f"shop-{service}"

@@ -12,7 +12,7 @@ from tests.scenarios.versions.services import PATH, STAGES, Shop
 _ANY_OUTCOME = (0, 1, 2, 3)
 _RELEASED = ("api", "mailer", "cron", "queue", "build")
 STEPS = (
-    *("release", "ship", "deploy", "promote", "pin", "resume") * 2,
+    *("release", "ship", "deploy", "promote", "pin", "paste", "resume") * 2,
     *("edit_readme", "rename", "deploy_unit", "hold", "fail", "roll_back", "roll_back_unit"),
 )
 """A history plays each of these before it repeats one."""
@@ -28,6 +28,8 @@ class Team:
         self.held = set()
         self.restored = set()
         """The services that a rollback has run, and that nothing has deployed or resumed since."""
+        self.shown = {}
+        """The commits that the table has shown, by environment, service and the release that ran then."""
 
     def play(self, count):
         """Ship two commits, so that there is a release to roll back. Then play `count` steps, and yield after each."""
@@ -50,8 +52,9 @@ class Team:
         self._merged()
 
     def pin(self):
-        self.shop.pin(self.random.choice(STAGES))
-        self._merged()
+        self.shop.pin(*self.random.sample(STAGES, self.random.randint(1, len(STAGES))))
+        self._note_commit()
+        self._deploy_everywhere()
 
     def rename(self):
         self.shop.rename(self.random.choice(("api", "cron", "queue", "web")))
@@ -137,12 +140,27 @@ class Team:
         self._roll_back(self.random.choice(STAGES))
 
     def roll_back_unit(self):
-        stage, service = self._deployed_service()
+        self._roll_back_unit(*self._deployed_service())
+
+    def paste(self):
+        """Roll a service back to a commit that the table has shown. nyl restores that release, or refuses."""
+        running = self.shop.running()
+        earlier = [key for key in self.shown if key[2] < running[key[:2]]]
+        if not earlier:
+            return
+        stage, service, release = self.random.choice([key for key in earlier if key[1] == "worker"] or earlier)
+        report = self._roll_back_unit(stage, service, "--revision", self.shown[stage, service, release])
+        assert "no successful deployment" not in str(report.json), "\n".join(self.trace)
+        assert report.code != 0 or self.shop.running()[stage, service] == release, "\n".join(self.trace)
+
+    def _roll_back_unit(self, stage, service, *options):
         restored = set(self.restored)
-        if self._roll_back(stage, "--unit", self._unit(stage, service)).code == 0:
+        report = self._roll_back(stage, "--unit", self._unit(stage, service), *options)
+        if report.code == 0:
             self.held.add((stage, service))
         # `web` follows its builder to the earlier image, but is not rolled back itself.
         self.restored &= restored | {(stage, service)}
+        return report
 
     def _roll_back(self, stage, *options):
         before = self.shop.deployments()

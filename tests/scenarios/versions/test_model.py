@@ -30,8 +30,9 @@ class Row:
         assert self.differs == (len(set(self.running.values())) > 1)
         for one, other in combinations(self.cells, 2):
             is_equal = self.running[one] == self.running[other]
-            for name in ("number", "label"):
-                assert (self.cells[one][name] == self.cells[other][name]) == is_equal, (name, one, other)
+            first, second = self.cells[one], self.cells[other]
+            assert (first["number"] == second["number"]) == is_equal, (one, other)
+            assert is_equal or first["label"] != second["label"], (one, other)
         for stage in self.cells:
             self.check_name(stage)
             assert self.cells[stage]["mark"] in self.true_marks(stage), stage
@@ -44,8 +45,8 @@ class Row:
             assert source.releases[stage, self.service] == release
         assert cell["title"] == origin.title
         assert self.service in origin.edited, f"{stage} is named after a commit that has not changed it"
-        peers = [each for each in self.running if self.running[each] == release]
-        assert release in {origin.releases[each, self.service] for each in peers}
+        assert origin.releases[stage, self.service] == release
+        self.team.shown[stage, self.service, release] = origin.id
         if self.service in TAGGED:
             assert cell["label"] == f"1.{release}"
             (image,) = cell["values"].values()
@@ -64,8 +65,6 @@ class Row:
         if key in self.team.held:
             return {"held"}
         marks = {"behind" if is_behind else None}
-        if self.service == "worker":  # A stage can pin an older tag in a newer commit.
-            marks.add(None)
         if self.shop.releases[key] != release:
             marks.add("waiting")
         return marks

@@ -74,7 +74,7 @@ def choose_units(
         fix = Clauses("make sure that the interrupted run has stopped", steps)
         raise refusal(name, "an interrupted run needs recovery first", fix)
 
-    if revision is not None and not _is_own_commit(situation, revision):
+    if revision is not None and _needs_origins(situation, snapshot, revision, undone):
         promotions = {run.revision.commit: history.promotions(run) for run in history.runs()}
         versions = with_origins(invocation.states, snapshot, list(situation.versions()), promotions)
         situation = replace(situation, versions=partial(iter, versions))
@@ -101,10 +101,13 @@ def choose_units(
     return RollbackChoice(rollback, steps=(), deployed_at=deployed_at, restored_at=version.at, earlier=None)
 
 
-def _is_own_commit(situation: UnitSituation, commit: str) -> bool:
-    """Return whether a commit is one that nyl prints in commands, so that neither origins nor other states are read."""
-    is_repeat = all(restored_commit(each) and each.source_commit == commit for each in situation.deployed.values())
-    return is_repeat or deployed_from(situation, commit) is not None
+def _needs_origins(situation: UnitSituation, snapshot: StateSnapshot, commit: str, undone: str | None) -> bool:
+    """Return whether a commit may be a version's origin. Finding those reads the whole history, and other states."""
+    if all(restored_commit(each) and each.source_commit == commit for each in situation.deployed.values()):
+        return False
+    # Only a promoted value can make the commit of one version the origin of another.
+    may_be_ambiguous = undone is None and bool(snapshot.promotions)
+    return may_be_ambiguous or deployed_from(situation, commit) is None
 
 
 def _recorded_document(snapshot: StateSnapshot, unit: str) -> DesiredUnit:

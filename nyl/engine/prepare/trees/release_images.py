@@ -1,33 +1,61 @@
-"""Read the images of the Releases that a unit has published. nyl's state has only the commit of their manifests."""
+"""Read the images and sources of the Releases that a unit has published. nyl's state has only their commit."""
 
-from collections.abc import Mapping
+import re
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
+
+from msgspec import Struct
 
 from nyl.core.cache import CacheTable
 from nyl.core.diagnostics import NylError
+from nyl.engine.prepare.repository.content import rooted
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.prepare.trees.publications import open_publication, peek_publication
 from nyl.kubernetes.declared.declarations import declared_target
 from nyl.kubernetes.publication.applications import TreeFiles
 from nyl.kubernetes.publication.branch import PublishedFolder
 from nyl.kubernetes.publication.images import release_images
+from nyl.project.loading.discovery import Project
 from nyl.state.model.documents import Data
 from nyl.units.publication.results import index_digest
 
-type ReleaseImages = Mapping[str, tuple[str, ...]]
+_VALUES = ("@input/", "@publication/", "@carried/")
+"""The sources in a tree's index that are one target's own values."""
 
 
-def published_images(workspace: Workspace, target: str, artifact: Data) -> ReleaseImages | None:
-    """Return the images in the tree of a `tree` artifact, or None if its branch cannot be read."""
-    cache = CacheTable[ReleaseImages](workspace.cache, "release-images", 1, dict[str, tuple[str, ...]])
+class PublishedReleases(Struct, frozen=True):
+    """Each Release's images, and the digests of the tree's sources by their name in its index."""
+
+    images: dict[str, tuple[str, ...]]
+    sources: dict[str, str]
+
+
+def published_releases(workspace: Workspace, environment: str, target: str, artifact: Data) -> PublishedReleases | None:
+    """Describe the tree of a `tree` artifact, without its configuration. Return None if its branch cannot be read."""
+    cache = CacheTable[PublishedReleases](workspace.cache, "release-images", 2, PublishedReleases)
     key = f"{artifact['commit']}:{artifact['pathPrefix']}"
-    images = cache.get(key)
-    if images is None:
+    releases = cache.get(key)
+    if releases is None:
         with suppress(NylError):
-            if folder := _published_folder(workspace, target, artifact):
-                images = release_images(TreeFiles.published(folder))
-                cache.put(key, images)
-    return images
+            if (folder := _published_folder(workspace, target, artifact)) and folder.index:
+                releases = PublishedReleases(release_images(TreeFiles.published(folder)), dict(folder.index.inputs))
+                cache.put(key, releases)
+    if releases is None:
+        return None
+    return PublishedReleases(releases.images, _shared(workspace.worktree, releases.sources, (environment, target)))
+
+
+def _shared(project: Project, sources: Mapping[str, str], own_names: Iterable[str]) -> dict[str, str]:
+    """Omit values, the files that declare targets and clusters, and those with an own name, as `values-prod.yaml`."""
+    declarations = {
+        rooted(project.folder, location.file) for _kind, _document, location in project.kubernetes.resources
+    }
+    own = re.compile(rf"(?:^|[/._-])(?:{'|'.join(map(re.escape, own_names))})[/._-]")
+    return {
+        name: digest
+        for name, digest in sources.items()
+        if not (name.startswith(_VALUES) or name in declarations or own.search(name))
+    }
 
 
 def _published_folder(workspace: Workspace, target: str, artifact: Data) -> PublishedFolder | None:

@@ -6,6 +6,7 @@ Two deployments are equal if they agree in the release values, images and files 
 * They have the same *origin*, the last commit that changed the unit.
 * Both were up to date at one commit, according to their states or to the source history.
 * Their specs and files are equal, as after a revert.
+* They are Kubernetes trees that were rendered from equal files and charts, apart from each target's configuration.
 
 Two builds of an image agree if their builders are equal, even though the digests differ.
 """
@@ -51,6 +52,8 @@ class DeployedCell(Struct, frozen=True, eq=False):
     """The release values by pointer. They are not masked."""
     releases: Mapping[str, tuple[str, ...]] | None
     """For a Kubernetes tree, each Release's images, or None if they are unknown. They are not masked either."""
+    sources: Mapping[str, str]
+    """For a Kubernetes tree, the digests of the files and charts that it was rendered from, by name."""
     unchanged_at: frozenset[str] = frozenset()
     """The commits from `open_comparisons` up to which the source history has no change to the unit."""
     builds: Mapping[str, Build] = {}
@@ -111,7 +114,12 @@ def _is_equal(one: DeployedCell, other: DeployedCell, history: SourceHistory) ->
         return False
     first, second = one.document, other.document
     is_unchanged = first.source_commit in other.unchanged_at or second.source_commit in one.unchanged_at
-    return is_unchanged or (first.spec, first.inputs) == (second.spec, second.inputs)
+    return is_unchanged or (first.spec, first.inputs) == (second.spec, second.inputs) or _has_equal_sources(one, other)
+
+
+def _has_equal_sources(one: DeployedCell, other: DeployedCell) -> bool:
+    """Compare two trees by their sources. Their fingerprints always differ, and their origins are unknown."""
+    return bool(one.sources) and one.sources == other.sources
 
 
 def _has_other_build(one: DeployedCell, other: DeployedCell) -> bool:

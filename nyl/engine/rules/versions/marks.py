@@ -1,5 +1,6 @@
 """Choose a deployment's one mark. `cells.py` finds those in the state, and the others compare commits."""
 
+import re
 from collections.abc import Collection, Iterator, Sequence
 
 from nyl.core import pointers
@@ -8,7 +9,11 @@ from nyl.engine.model.references import is_reference
 from nyl.engine.model.versions import Mark
 from nyl.engine.rules.rollbacks.history import rollback_promotions
 from nyl.engine.rules.versions.equality import DeployedCell, Group, SourceHistory
+from nyl.engine.rules.versions.release_values import short_value
 from nyl.state.model.promotions import PromotionRecord
+
+_NUMBERED = re.compile(r"v?(\d{1,18}(?:\.\d{1,18})+)")
+"""A tag such as `1.2` or `v1.10.3`. Without a dot, the digits could be an abbreviated commit."""
 
 
 def first_mark(marks: Collection[Mark]) -> Mark | None:
@@ -16,9 +21,14 @@ def first_mark(marks: Collection[Mark]) -> Mark | None:
     return next(mark for mark in Mark if mark in marks) if marks else None
 
 
-def mark_of(deployed: DeployedCell, groups: Sequence[Group], history: SourceHistory) -> Mark | None:
-    """Return the mark of a deployment, which is in one of the `groups`."""
-    return first_mark({*deployed.cell.marks, *_commit_marks(deployed, groups, history)})
+def mark_of(
+    deployed: DeployedCell, groups: Sequence[Group], history: SourceHistory, removing_stages: Collection[int]
+) -> Mark | None:
+    """Return the mark of a deployment, which is in one of the `groups`. The `removing_stages` have removed the unit."""
+    marks = {*deployed.cell.marks, *_commit_marks(deployed, groups, history)}
+    if any(stage <= deployed.stage for stage in removing_stages):
+        marks.add(Mark.BEHIND)
+    return first_mark(marks)
 
 
 def _commit_marks(deployed: DeployedCell, groups: Sequence[Group], history: SourceHistory) -> Iterator[Mark]:
@@ -86,9 +96,32 @@ def _is_hotfix(deployed: DeployedCell, groups: Sequence[Group]) -> bool:
 
 def _is_behind(deployed: DeployedCell, groups: Sequence[Group]) -> bool:
     """Return whether the same or an earlier stage runs a newer version."""
-    if len(groups) == 1 or deployed.order is None:
+    if len(groups) == 1:
         return False
     own = next(group for group in groups if deployed in group)
-    newest = max(each.order for each in own if each.order)
-    others = (each for group in groups if group is not own for each in group)
-    return any(each.stage <= deployed.stage and each.order is not None and each.order > newest for each in others)
+    others = (each for group in groups if group is not own for each in group if each.stage <= deployed.stage)
+    return any(_is_newer(each, deployed, own) for each in others)
+
+
+def _is_newer(other: DeployedCell, deployed: DeployedCell, own: Group) -> bool:
+    # If each stage pins its tag, prod can receive 1.2 in a later commit than the one that gave dev 1.3.
+    if len(directions := set(_are_higher(other, deployed))) == 1:
+        return directions.pop()
+    if other.order is None or deployed.order is None:
+        return False
+    orders = [each.order for each in own if each.order]
+    # One commit can give dev a new tag, and prod the tag that staging already has.
+    return other.order >= max(orders) and other.order > min(orders)
+
+
+def _are_higher(one: DeployedCell, other: DeployedCell) -> Iterator[bool]:
+    """For each release value in which two deployments have different numbers, yield whether the first is higher."""
+    for field in one.values.keys() & other.values.keys():
+        first, second = _number(one.values[field]), _number(other.values[field])
+        if first and second and first != second:
+            yield first > second
+
+
+def _number(value: str) -> tuple[int, ...]:
+    numbered = _NUMBERED.fullmatch(short_value(value))
+    return tuple(map(int, numbered[1].split("."))) if numbered else ()

@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 from nyl.core import pointers
 from nyl.engine.model.versions import Mark, RunningVersion, VersionRow
 from nyl.engine.rules.versions.cells import UnitCell
-from nyl.engine.rules.versions.equality import DeployedCell, Group, SourceHistory, group_versions
+from nyl.engine.rules.versions.equality import DeployedCell, SourceHistory, group_versions
 from nyl.engine.rules.versions.labels import Unlabelled, labels
 from nyl.engine.rules.versions.marks import first_mark, mark_of
 
@@ -42,27 +42,32 @@ def matches(row: Row, pattern: str) -> bool:
 
 
 def compare(
-    row: Row, deployments: Sequence[DeployedCell], history: SourceHistory, mask: Callable[[str], str]
+    row: Row,
+    deployments: Sequence[DeployedCell],
+    history: SourceHistory,
+    mask: Callable[[str], str],
+    removed_from: Mapping[str, int],
 ) -> dict[str, RunningVersion]:
-    """Describe each of a row's cells. `deployments` has those with a success, and `mask` hides secrets."""
+    """Describe each of a row's cells. `deployments` has those with a success, and `mask` hides secrets.
+
+    `removed_from` has the stages of the environments that have removed the unit; see `removals`.
+    """
     undeployed = (name for name, cell in row.items() if cell.success is None)
     versions = {name: RunningVersion(first_mark(row[name].marks) or Mark.WAITING) for name in undeployed}
     groups = group_versions(deployments, history)
     if not groups:
         return versions
     numbered = [(number, each) for number, group in enumerate(groups, 1) for each in group]
-    oldest = {each: first for group in groups for each, first in _with_oldest_origins(group).items()}
-    # Mask each value before it is shortened, because a part of a secret would not be recognized.
-    unlabelled = [Unlabelled(number, oldest[each].origin, _masked_values(each, mask)) for number, each in numbered]
+    unlabelled = [_unlabelled(number, each, mask) for number, each in numbered]
     for (number, each), shown, label in zip(numbered, unlabelled, labels(unlabelled), strict=True):
         assert each.cell.receipt is not None
         versions[each.environment] = RunningVersion(
-            mark_of(each, groups, history),
+            mark_of(each, groups, history, removed_from.values()),
             number,
             label,
             shown.origin,
-            mask(oldest[each].title),
-            shown.values,
+            mask(each.title),
+            _masked_values(each, mask),
             _masked_releases(each, mask),
             each.document.source_commit,
             each.cell.receipt.finished_at,
@@ -70,26 +75,31 @@ def compare(
     return {name: versions[name] for name in row}
 
 
-def shown_row(unit: str, versions: Mapping[str, RunningVersion], environments: Collection[str]) -> VersionRow:
+def removals(row: Row, commits: Mapping[str, str], history: SourceHistory) -> list[str]:
+    """Return the environments that have moved past a unit's removal. `commits` has each environment's commit.
+
+    The unit must no longer be declared, because an environment also lacks the units that it does not select.
+    """
+    with_unit = {commits[name] for name in row if name in commits}
+    later = {name: commit for name, commit in commits.items() if name not in row and commit not in with_unit}
+    return [name for name, commit in later.items() if any(history.contains(commit, each) for each in with_unit)]
+
+
+def shown_row(
+    unit: str, versions: Mapping[str, RunningVersion], environments: Collection[str], removed_from: Collection[str]
+) -> VersionRow:
     """Keep some columns of a row. It differs only if these do."""
     shown = {name: version for name, version in versions.items() if name in environments}
     numbers = {version.number for version in shown.values() if version.number is not None}
-    return VersionRow(unit, len(numbers) > 1, shown)
+    is_removed = any(name in environments for name in removed_from)
+    return VersionRow(unit, len(numbers) + is_removed > 1, shown)
 
 
-def _with_oldest_origins(group: Group) -> dict[DeployedCell, DeployedCell]:
-    """Map each deployment to the equal one with the oldest origin, among those that use the same files.
-
-    Production thus keeps its own origin if that has changed `prod.tfvars`, which may contain an image's tag.
-    """
-    if len({each.origin for each in group}) == 1:
-        return dict.fromkeys(group, group[0])
-    by_files: dict[frozenset[str], DeployedCell] = {}
-    oldest = {}
-    for each in sorted(group, key=lambda each: (each.order is None, each.order or ())):
-        files = frozenset(file.path for file in each.document.inputs.files if not file.unused)
-        oldest[each] = by_files.setdefault(files, each)
-    return oldest
+def _unlabelled(number: int, deployed: DeployedCell, mask: Callable[[str], str]) -> Unlabelled:
+    is_shared_tree = deployed.releases is None or len(deployed.releases) > 1  # One Release's tag does not name it.
+    # Mask each value before it is shortened, because a part of a secret would not be recognized.
+    values = {} if is_shared_tree else {field: mask(value) for field, value in deployed.values.items()}
+    return Unlabelled(number, deployed.origin, values, deployed.document.spec)
 
 
 def _masked_values(deployed: DeployedCell, mask: Callable[[str], str]) -> dict[str, str]:

@@ -55,14 +55,14 @@ def test_a_revision_selects_an_older_version():
     assert choose(V0, V1, V2, revision="v0") == "v0"
 
 
-def choose_past(revision, *runs):
+def choose_past(revision, *runs, undone=None):
     """Choose among triples of an environment's commit, a document and its origin, oldest first."""
     versions = [
         PastVersion(commit, commit, NOW, {"mailer": document}, origins=frozenset({origin}))
         for commit, document, origin in reversed(runs)
     ]
     situation = UnitSituation("prod", versions[0].documents, {}, lambda: iter(versions))
-    return choose_version(situation, revision, None).commit
+    return choose_version(situation, revision, undone).commit
 
 
 @pytest.mark.parametrize("revision", [None, "v1", "later", "origin"])
@@ -73,7 +73,23 @@ def test_a_version_has_the_units_own_commit_however_it_is_selected(revision):
 def test_a_commit_that_introduced_one_version_and_ran_another_is_refused():
     with pytest.raises(NylError) as raised:
         choose_past("built", ("built", V0, "v0"), ("v1", V1, "built"), ("v2", V2, "v2"))
-    assert all(f"--revision {each}`" in raised.value.diagnostic.fix for each in ("v0", "v1"))
+    assert all(f"--revision {each}..v2`" in raised.value.diagnostic.fix for each in ("v0", "v1"))
+
+
+def test_a_commit_that_is_one_versions_own_and_anothers_origin_is_accepted_only_in_a_range():
+    runs = ("v0", V0, "v0"), ("v1", V1, "v0"), ("v2", V2, "v2")
+    with pytest.raises(NylError, match="could mean 2 versions"):
+        choose_past("v0", *runs)
+    assert choose_past("v0", *runs, undone="v2") == "v0"
+
+
+def test_versions_that_differ_only_in_an_output_are_one_version():
+    first, second = reading(0, "db-a"), reading(1, "db-b", spec=V0.spec)
+    assert choose_past("v0", ("v0", first, "v0"), ("v1", second, "v0"), ("v2", V2, "v2")) == "v0"
+
+
+def test_a_revision_that_would_restore_only_an_output_leads_to_its_producer():
+    assert "--unit build --revision v0`" in refusal(reading(0, "a"), reading(1, "b", spec=V0.spec), revision="v0")
 
 
 def test_a_repeated_rollback_goes_no_further_back():

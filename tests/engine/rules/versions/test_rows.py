@@ -7,7 +7,7 @@ from nyl.core.structs import replace
 from nyl.engine.model.versions import Mark
 from nyl.engine.rules.versions.cells import UnitCell
 from nyl.engine.rules.versions.equality import Build, DeployedCell
-from nyl.engine.rules.versions.rows import compare, matches, shown_row, unit_rows
+from nyl.engine.rules.versions.rows import compare, matches, removals, shown_row, unit_rows
 from nyl.state.model.documents import EnvironmentRecord, InputFile, InputRecord, Pause, SourceOverride
 from tests.engine.builders import NOW, RUN, desired, observed, provenance, receipt, snapshot
 from tests.engine.rules.tables import table
@@ -40,14 +40,17 @@ def deployed(stage, origin, values, *, current_at=None, spec=None, files=(), is_
         (ord(origin), 0),
         values,
         facts.get("releases", {}),
+        facts.get("sources", {}),
         facts.get("unchanged_at", ""),
         {"/image": Build("image", facts["build"])} if "build" in facts else {},
     )
 
 
-def row(*stages, mask=str):
+def row(*stages, mask=str, removed_from=()):
     deployments = [deployed(stage, **facts) for stage, facts in enumerate(stages)]
-    return compare({each.environment: each.cell for each in deployments}, deployments, HISTORY, mask)
+    return compare(
+        {each.environment: each.cell for each in deployments}, deployments, HISTORY, mask, dict(removed_from)
+    )
 
 
 def texts(*stages):
@@ -81,6 +84,8 @@ def texts(*stages):
         "a promoted build by an equal builder": (ran("a", ONE, is_built=True, build=1), ran("a", TWO, build=1), True),
         "a build and an earlier promoted one": (ran("a", ONE, is_built=True), ran("a", TWO), False),
         "a Release's other tag": (ran("a", releases={"r": ("web:2",)}), ran("a", releases={"r": ("web:1",)}), False),
+        "trees from equal sources": (ran("b", sources={"web": "1"}), ran("a", sources={"web": "1"}), True),
+        "a tree's new template": (ran("b", sources={"web": "1", "job": "1"}), ran("a", sources={"web": "1"}), False),
         "a sidecar": (ran("a", releases={"r": ("web:1",)}), ran("a", releases={"r": ("web:1", "proxy:1")}), True),
         "a Release's own builds": (
             ran("a", ONE, is_built=True, releases={"r": (ONE,)}),
@@ -106,7 +111,17 @@ def test_a_stage_without_a_tag_does_not_join_two_different_tags():
         "two builds with one tag": ([ran("a", each.replace("@", ":1@"), build=1) for each in (ONE, TWO)], ["1", "1"]),
         "two digests of one commit": ([ran("a", ONE), ran("a", TWO)], ["1" * 12, "2" * 12]),
         "nothing that differs": ([ran("a", files=["main=2"]), ran("a", files=["main=1"])], ["a #1", "a #2"]),
-        "the oldest origin": ([ran("c", spec="same"), ran("a", spec="same")], ["a", "a"]),
+        "equal versions with their own origins": ([ran("c", spec="same"), ran("a", spec="same")], ["c", "a"]),
+        "a tool's version": ([ran("a") | {"values": {"/NODE_VERSION": "26"}}] * 2, ["a", "a"]),
+        "a version that differs": ([ran("a") | {"values": {"/VERSION": each}} for each in "21"], ["2", "1"]),
+        "a tag next to a tool's version": ([ran("a") | {"values": {"/NODE_VERSION": "26", "/tag": "1"}}], ["1"]),
+        "a tree with several Releases": ([ran("a", "web:1", releases={"web": (), "db": ()})], ["a"]),
+        "a lower tag in a later commit": ([ran("a", "web:1.10"), ran("b", "web:1.9")], ["1.10", "1.9 (behind)"]),
+        "a higher tag in an earlier commit": ([ran("b", "web:1.1"), ran("a", "web:1.2")], ["1.1", "1.2"]),
+        "one commit for the first and the last stage": (
+            [ran("b", "web:y"), ran("a", "web:x", current_at="b"), ran("b", "web:x", current_at="b")],
+            ["y", "x (behind)", "x (behind)"],
+        ),
         "a change to a stage's own file": (
             [ran("a", files=["dev=1"], current_at="b"), ran("b", files=["prod=2"], current_at="b")],
             ["a", "b"],
@@ -136,8 +151,16 @@ def test_values_are_compared_before_they_are_masked_and_masked_before_they_are_s
 
 def test_a_row_differs_only_if_its_shown_columns_do():
     versions = row(ran("b"), ran("a"), ran("a"))
-    assert shown_row("db", versions, ["stage0", "stage1"]).differs
-    assert not shown_row("db", versions, ["stage1", "stage2"]).differs
+    assert shown_row("db", versions, ["stage0", "stage1"], ()).differs
+    assert not shown_row("db", versions, ["stage1", "stage2"], ()).differs
+
+
+def test_a_unit_that_an_earlier_stage_has_removed_is_behind_and_differs():
+    assert removals({"prod": None}, {"dev": "c", "qa": "b", "old": "a", "prod": "b"}, HISTORY) == ["dev"]
+    versions = row(ran("a"), removed_from={"dev": 0})
+    assert versions["stage0"].mark is Mark.BEHIND
+    assert shown_row("db", versions, ["dev", "stage0"], ["dev"]).differs
+    assert not shown_row("db", versions, ["stage0"], ["dev"]).differs
 
 
 def named(environment, *documents):
