@@ -23,26 +23,26 @@ _VALUES = ("@input/", "@publication/", "@carried/")
 """The sources in a tree's index that are one target's own values."""
 
 
-class PublishedReleases(Struct, frozen=True):
+class ImagesAndSources(Struct, frozen=True):
     """Each Release's images, and the digests of the tree's sources by their name in its index."""
 
     images: dict[str, tuple[str, ...]]
     sources: dict[str, str]
 
 
-def published_releases(workspace: Workspace, environment: str, target: str, artifact: Data) -> PublishedReleases | None:
+def published_releases(workspace: Workspace, environment: str, target: str, artifact: Data) -> ImagesAndSources | None:
     """Describe the tree of a `tree` artifact, without its configuration. Return None if its branch cannot be read."""
-    cache = CacheTable[PublishedReleases](workspace.cache, "release-images", 2, PublishedReleases)
+    cache = CacheTable[ImagesAndSources](workspace.cache, "release-images", 2, ImagesAndSources)
     key = f"{artifact['commit']}:{artifact['pathPrefix']}"
     releases = cache.get(key)
     if releases is None:
         with suppress(NylError):
             if (folder := _published_folder(workspace, target, artifact)) and folder.index:
-                releases = PublishedReleases(release_images(TreeFiles.published(folder)), dict(folder.index.inputs))
+                releases = ImagesAndSources(release_images(TreeFiles.published(folder)), dict(folder.index.inputs))
                 cache.put(key, releases)
     if releases is None:
         return None
-    return PublishedReleases(releases.images, _shared(workspace.worktree, releases.sources, (environment, target)))
+    return ImagesAndSources(releases.images, _shared(workspace.worktree, releases.sources, (environment, target)))
 
 
 def _shared(project: Project, sources: Mapping[str, str], own_names: Iterable[str]) -> dict[str, str]:

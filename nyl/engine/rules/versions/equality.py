@@ -78,7 +78,7 @@ def group_versions(deployments: Sequence[DeployedCell], history: SourceHistory) 
             if not any(_is_equal(deployed, other, history) for other in group):
                 continue
             # Equality is not transitive: a stage without a tag equals both the stage with 1.0 and the one with 1.1.
-            if not all(_agree(one, other) for one in joined or [deployed] for other in group):
+            if not all(_may_share_group(one, other, deployments) for one in joined or [deployed] for other in group):
                 continue
             if joined is None:
                 joined = group
@@ -89,6 +89,19 @@ def group_versions(deployments: Sequence[DeployedCell], history: SourceHistory) 
         if joined is None:
             groups.append([deployed])
     return [*groups]
+
+
+def _may_share_group(one: DeployedCell, other: DeployedCell, row: Sequence[DeployedCell]) -> bool:
+    """If prod runs staging's build, it agrees with dev's build as staging does, even after the builder has moved on."""
+    if _agree(one, other):
+        return True
+    return _has_equal_files(one, other) and _agree(_building_stage(one, row), _building_stage(other, row))
+
+
+def _building_stage(deployed: DeployedCell, row: Sequence[DeployedCell]) -> DeployedCell:
+    """Return the deployment that has the same values and images from builds of its own, or else this one."""
+    twins = (each for each in row if (each.values, each.releases) == (deployed.values, deployed.releases))
+    return next((each for each in twins if any(_is_own_build(each, field) for field in each.values)), deployed)
 
 
 def open_comparisons(deployments: Sequence[DeployedCell], history: SourceHistory) -> Iterator[tuple[DeployedCell, str]]:

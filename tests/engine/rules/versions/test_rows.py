@@ -98,6 +98,11 @@ def test_equal_versions_share_a_number(first, second, is_equal):
     assert [each.number for each in row(first, second).values()] == [1, 1 if is_equal else 2]
 
 
+def test_a_promoted_build_equals_the_builds_that_its_source_equals():
+    versions = row(ran("a", ONE, is_built=True), ran("a", TWO, is_built=True), ran("a", TWO))
+    assert [each.number for each in versions.values()] == [1, 1, 1]
+
+
 def test_a_stage_without_a_tag_does_not_join_two_different_tags():
     assert [each.number for each in row(ran("a"), ran("a", "web:2"), ran("a", "web:1")).values()] == [1, 1, 2]
 
