@@ -23,7 +23,6 @@ from msgspec import Struct
 from nyl.core.canonical import digest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.core.masking import tool_masker
 from nyl.core.process.cancellation import CancellationToken
 from nyl.core.process.workers import Job, WorkerPool
 from nyl.core.structs import replace
@@ -34,13 +33,13 @@ from nyl.engine.prepare.units.slot_pool import SlotPool
 from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.state.model.documents import InputRecord
 from nyl.units.admission import admit_unit
-from nyl.units.context import UnitContext
 from nyl.units.machine import machine_variables, proxy_warning
 from nyl.units.targets import TargetVariables
 from nyl.units.withheld import Advisor
+lazy from nyl.core.masking import tool_masker
 lazy from nyl.git.worktree.dot_git import metadata_outside
 lazy from nyl.units.commands.steps import fingerprint
-lazy from nyl.units.context import private_folder
+lazy from nyl.units.context import UnitContext, private_folder
 
 
 class Fingerprints(Struct):

@@ -6,7 +6,7 @@ such known variables. After a failure, `replaced_credentials` and `named_in_outp
 """
 
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct
 
@@ -16,10 +16,12 @@ from nyl.engine.prepare.environments.invocation import Invocation
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.project.resources import Admission
-from nyl.units.context import UnitContext
 from nyl.units.outcomes import Failed, FailureCategory
 from nyl.units.targets import TargetVariables, target_variables
 from nyl.units.withheld import Advisor, Preflight, Start, Withheld, withheld_in_output
+
+if TYPE_CHECKING:
+    from nyl.units.context import UnitContext
 
 
 def targets_of(workspace: Workspace, environment: str, spec: Mapping[str, Any]) -> TargetVariables:

@@ -20,7 +20,6 @@ import shlex
 from collections.abc import Mapping, Set
 
 from nyl.core.exits import Exit
-from nyl.core.masking import combined_masker
 from nyl.core.sentences import Clauses
 from nyl.core.structs import replace
 from nyl.engine.execution.reports.run_rows import dead_run_row, finished_row, with_stopped_plan
@@ -36,6 +35,7 @@ from nyl.engine.rules.removal.lifecycle import is_in_progress
 from nyl.engine.rules.removal.teardown import TeardownDecision, TeardownStatus
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
 from nyl.units.outcomes import Removed
+lazy from nyl.core.masking import combined_masker
 
 # A run's verdict for each status, if the run did not start the teardown. Other statuses use `_unfinished_result`.
 # With PROTECTS_PRODUCERS, a retained `db` stays in the state so that `nyl teardown --all` keeps its producer `net` too.

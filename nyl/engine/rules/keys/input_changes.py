@@ -11,7 +11,6 @@ from typing import Any
 
 from nyl.core import pointers
 from nyl.core.canonical import canonical_json
-from nyl.core.masking import combined_masker
 from nyl.core.sentences import phrased
 from nyl.engine.model.reads import ChangedRead
 from nyl.engine.model.references import substitute
@@ -21,6 +20,7 @@ from nyl.engine.rules.keys.execution_key import dependency_keys, keyed_spec
 from nyl.project.units import UnitAddress
 from nyl.state.model.documents import DesiredUnit, InputFile, InputRecord, Receipt
 from nyl.units.driver import Driver
+lazy from nyl.core.masking import combined_masker
 
 _MAX_VALUE_LENGTH = 500
 

@@ -19,10 +19,10 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
-from nyl.core.masking import MASK
 from nyl.core.pointers import field_path, with_parents
 from nyl.core.text import enumerated
 from nyl.units.outcomes import NO_VALUE, UNKNOWN_VALUE, Planned, ResourceAction, ResourceChange, ResourceValues
+lazy from nyl.core.masking import MASK
 
 _CREATE_OR_UPDATE = (ResourceAction.CREATE, ResourceAction.UPDATE)
 _NEW_OBJECT = (ResourceAction.CREATE, ResourceAction.REPLACE)
