@@ -44,6 +44,31 @@ def test_a_plan_loads_no_code_that_takes_leases_or_executes_units(reconciled: Wo
 
 
 @pytest.mark.slow
+def test_a_plan_of_commands_loads_no_code_that_runs_tools_or_explains_errors(reconciled: World) -> None:
+    assert not modules(reconciled, "plan", "-e", "dev") & {
+        "nyl.cli.shared.diagnosis",
+        "nyl.core.masking",
+        "nyl.core.schema_messages",
+        "nyl.units.context",
+    }
+
+
+_IMPORT_EAGERLY = """
+import importlib, pkgutil, sys, nyl
+sys.set_lazy_imports_filter(lambda importer, name, fromlist: not str(importer).startswith("nyl."))
+for module in pkgutil.walk_packages(nyl.__path__, "nyl."):
+    importlib.import_module(module.name)
+"""
+
+
+@pytest.mark.slow
+def test_every_module_can_be_imported_eagerly() -> None:
+    """A wrong lazy import fails only at its first use, which may be in a rare error's handler."""
+    done = subprocess.run([sys.executable, "-c", _IMPORT_EAGERLY], capture_output=True, text=True)
+    assert (done.returncode, done.stderr) == (0, "")
+
+
+@pytest.mark.slow
 def test_publishing_an_unchanged_tree_loads_no_library_that_it_does_not_use(tmp_path: Path) -> None:
     world = TreeWorld(tmp_path)
     world.commit()
