@@ -154,6 +154,18 @@ def test_a_plan_names_a_file_that_a_hook_scans_and_files_excludes_it(world, root
 
 
 @pytest.mark.long
+def test_a_plan_names_a_file_in_a_provisioners_working_directory_and_files_excludes_it(world):
+    declare(world, "app", "infra/app").write("infra/app/main.tf", BACKEND + provisioner("cd ../.. && scripts/seed.sh"))
+    world.write("README.md", "1").initialise().reconcile()
+    world.write("README.md", "2").commit()
+    assert "`README.md` changed" in world.nyl("plan", "-e", "dev", exits=(0, 2)).stdout
+
+    declare(world, "app", "infra/app", files=["infra/app/**", "!README.md", "!units/**"]).commit()
+
+    assert world.reconcile().verdicts() == {"app": "current"}
+
+
+@pytest.mark.long
 def test_a_pinned_module_does_not_run_for_the_source_commits_files(world):
     local_exec(world, source={"path": "app", "revision": "v1"})
     world.initialise().git("tag", "v1")
@@ -163,3 +175,23 @@ def test_a_pinned_module_does_not_run_for_the_source_commits_files(world):
     world.write("data/seed.sql", "2").commit()
 
     assert world.reconcile().verdicts() == {"app": "current"}
+
+
+@pytest.mark.long
+def test_a_stack_unit_runs_for_its_own_template_and_the_copies_that_it_reads(world):
+    seeds.stack(world, "${get_repo_root()}/modules/app", "app")
+    world.write(
+        "catalog/unit/terragrunt.hcl", hook("${get_repo_root()}/modules/app", "cat ${get_terragrunt_dir()}/../db/port")
+    )
+    world.write("catalog/db/terragrunt.hcl", "").write("catalog/db/port", "1")
+    db = 'unit "db" {\nsource = "../catalog/db"\npath = "db"\n}\n'
+    world.write("stack/terragrunt.stack.hcl", (world.root / "stack/terragrunt.stack.hcl").read_text() + db)
+    world.initialise().reconcile()
+
+    def verdict_after_editing(path):
+        world.write(path, (world.root / path).read_text() + "# edited\n").commit()
+        return world.reconcile().verdicts()["app"]
+
+    assert verdict_after_editing("catalog/db/terragrunt.hcl") == "current"
+    assert verdict_after_editing("catalog/db/port") == "executed"
+    assert verdict_after_editing("catalog/unit/terragrunt.hcl") == "executed"

@@ -28,7 +28,7 @@ def following_copies(session: TerragruntSession, recording: Recording) -> Iterat
         yield
         return
     with recording.paused():
-        dependencies = _dependencies(session.config)
+        dependencies = dependencies_of(session.config)
     copy = _copy_directory(session.tool_directory)
     origins = _origins(session.config.sources, session.tool_directory.relative_to(copy), during_init)
     version = _version_of(copy)
@@ -45,7 +45,7 @@ def following_copies(session: TerragruntSession, recording: Recording) -> Iterat
     used = after_init.keys() | {origin + path for origin in origins for path in in_copy.paths}
     # Without a watch for the copy, as at inotify's limits, every copied file may be in use.
     used |= during_init if origins and watch is None else _opened_by_name(during_init)
-    recording.update(used - _files_of(dependencies, used, session.config))
+    recording.update(used - files_of(dependencies, used, session.config))
 
 
 def _version_of(copy: Path) -> bytes | None:
@@ -90,7 +90,7 @@ def _opened_by_name(paths: Set[str]) -> set[str]:
     return {path for path in files if posixpath.join(posixpath.dirname(path), "") not in paths}
 
 
-def _dependencies(config: TerragruntConfig) -> list[TerragruntConfig]:
+def dependencies_of(config: TerragruntConfig) -> list[TerragruntConfig]:
     """Return the configurations of the direct and indirect dependencies whose blocks Terragrunt parses."""
     found = [config]
     for each in found:  # grows
@@ -109,7 +109,7 @@ def _with_locals(consumer: TerragruntConfig, directory: str) -> TerragruntConfig
     return dependency
 
 
-def _files_of(dependencies: Sequence[TerragruntConfig], paths: Set[str], config: TerragruntConfig) -> set[str]:
+def files_of(dependencies: Sequence[TerragruntConfig], paths: Set[str], config: TerragruntConfig) -> set[str]:
     """Return the paths that belong to the dependencies, and not to the unit's own `config`."""
     own = posixpath.join(config.directory, "")
     directories = (posixpath.join(each.directory, "") for each in dependencies)
