@@ -52,7 +52,7 @@ def test_submodules_are_fetched_restored_and_included_in_the_key(world: World) -
         rm -rf lib
     """
     world.environment().unit("a", script=script, files=["scripts", "lib/*"]).unit("b", script=script, dependsOn=["a"])
-    assert not world.initialise().reconcile(cwd=world.clone("fresh")).codes
+    assert world.initialise().reconcile(cwd=world.clone("fresh")).codes <= {"NYL-INPUT-UNLISTED"}  # for `git status`
     world.git("commit", "--allow-empty", "-m", "Unpushed", cwd=world.root / "lib")
     world.commit()
     assert world.reconcile().verdicts() == {"a": "executed", "b": "current"}

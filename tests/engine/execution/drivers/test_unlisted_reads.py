@@ -51,12 +51,20 @@ def test_only_a_file_that_is_neither_listed_nor_excluded_is_reported(world: Worl
     world.unit("no-files", script=READS_CONFIG, files=[])
     world.unit("fingerprint", script=READS_CONFIG, fingerprint="true")
     world.unit("idempotent", script=READS_CONFIG, idempotent=True)
-    world.unit("git-status", script=f"touch config/*; git status; {READS_CONFIG}")
 
     result = world.initialise().reconcile()
 
     assert reads(result) == {"computed": "config/app.conf"}
     assert "otherwise exclude it" in warnings(result)["computed"]["fix"]
+
+
+@pytest.mark.slow
+def test_a_git_command_that_hides_the_reads_is_reported_once(world: World) -> None:
+    world.unit("app", script=f"touch config/*; git status; {READS_CONFIG}")
+
+    assert "cannot tell its reads from Git's" in warnings(world.initialise().reconcile())["app"]["message"]
+    assert recorded(world) == [".git/index"]
+    assert rerun(world, "git describe --always --dirty") == {}
 
 
 @pytest.mark.slow
@@ -77,7 +85,8 @@ def test_a_later_run_names_only_the_new_files(world: World) -> None:
 def test_a_name_outlasts_a_run_that_does_not_find_it(world: World, script: str, spec: dict[str, str]) -> None:
     world.unit("app", script=READS_CONFIG).initialise().reconcile()
 
-    assert rerun(world, script, **spec) == rerun(world, READS_CONFIG) == {}
+    assert "config" not in rerun(world, script, **spec).get("app", "")
+    assert rerun(world, READS_CONFIG) == {}
 
 
 @pytest.mark.slow
@@ -217,7 +226,9 @@ def test_each_unit_in_one_slot_gets_its_own_reads(world: World) -> None:
 
     result = world.initialise().reconcile("--concurrency", "1")
 
-    assert reads(result) == dict.fromkeys(("first", "second", "after-directory", "last"), "config/app.conf")
+    found = reads(result)
+    assert ".git/index" in found.pop("after-git")
+    assert found == dict.fromkeys(("first", "second", "after-directory", "last"), "config/app.conf")
 
 
 @pytest.mark.slow
@@ -264,7 +275,10 @@ def test_a_symlink_is_reported_as_its_target_and_a_submodule_as_a_whole(world: W
     world.unit("git-status", script="touch vendor/lib/a; git -C vendor status")
     world.unit("git-log", script="git -C vendor log -1")
 
-    assert reads(world.initialise().reconcile()) == {"linked": "config/app.conf", "vendored": "vendor"}
+    found = reads(world.initialise().reconcile())
+
+    assert ".git/index" in found.pop("git-status")
+    assert found == {"linked": "config/app.conf", "vendored": "vendor"}
 
 
 @pytest.mark.slow
