@@ -1,12 +1,14 @@
 """Format words and lists for messages, and check the names, files and tool output that nyl reads as text."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 lazy from difflib import get_close_matches
 
 from msgspec import Struct
 
+CHANGE_VERBS = {"~": "changed", "+": "added", "-": "removed"}
 _SHOWN = 12
+_MAX_QUOTED = 3
 _VOWELS = tuple("AEIOUaeiou")
 
 _MOVES = re.compile(r"\x1b(\[[0-9;:?<=>!]*[ -/]*[@-ln-~]|\][^\x07\x1b]*(\x07|\x1b\\)|[()][A-Z0-9]|[=>78A-Z])")
@@ -53,6 +55,21 @@ def enumerated(names: Iterable[object], most: int = 20) -> str:
     items = list(map(str, names))
     more = f" and {len(items) - most} more" if len(items) > most else ""
     return ", ".join(items[:most]) + more
+
+
+def quoted_list(names: Iterable[str]) -> str:
+    """Join names, as in "`a`, `b` and `c`" or "`a`, `b` and 2 more"."""
+    quoted = [f"`{name}`" for name in dict.fromkeys(names)]
+    if len(quoted) > _MAX_QUOTED:
+        quoted[_MAX_QUOTED - 1 :] = [f"{len(quoted) - _MAX_QUOTED + 1} more"]
+    return " and ".join(filter(None, (", ".join(quoted[:-1]), quoted[-1])))
+
+
+def change_clauses(entries: Sequence[tuple[str, str]]) -> Iterator[str]:
+    """Yield "`a` and `b` changed" and "`c` added" for pairs of a sign from `CHANGE_VERBS` and a name."""
+    for sign, verb in CHANGE_VERBS.items():
+        if names := [name for mark, name in entries if mark == sign]:
+            yield f"{quoted_list(names)} {verb}"
 
 
 def suggest(word: str, known: Iterable[str], what: str) -> str:

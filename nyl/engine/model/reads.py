@@ -12,3 +12,10 @@ class ChangedRead(Struct, frozen=True):
     """The path as `spec.files` would have it."""
     old: str
     new: str
+
+    @property
+    def sign(self) -> str:
+        """`+` for a new file, `-` for a deleted one, and otherwise `~`."""
+        if not self.old:
+            return "+"
+        return "~" if self.new else "-"

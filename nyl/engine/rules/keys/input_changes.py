@@ -64,7 +64,7 @@ def changed_inputs(
         ValueChange(pointers.field_path(pointer, "spec"), _value_text(before, pointer), _value_text(after, pointer))
         for pointer in changed_pointers
     )
-    files = (*_file_differences(recorded.inputs, inputs), *map(_read_entry, reads))
+    files = (*_file_differences(recorded.inputs, inputs), *(file.sign + file.name for file in reads))
     return Explanation(fields, files, tuple(other), values)
 
 
@@ -164,12 +164,6 @@ def _file_differences(before: InputRecord, after: InputRecord) -> Iterator[str]:
             yield _file_entry("-", old[key])
         elif old[key] != new[key]:
             yield _file_entry("~", new[key])
-
-
-def _read_entry(file: ChangedRead) -> str:
-    if not file.old:
-        return f"+{file.name}"
-    return f"~{file.name}" if file.new else f"-{file.name}"
 
 
 def _file_entry(sign: str, file: InputFile) -> str:

@@ -43,10 +43,13 @@ def test_an_idempotent_script_runs_once_for_each_change(world: World) -> None:
 
 
 def test_the_plan_and_the_status_name_the_file(world: World) -> None:
-    publishing(world).write("site/robots.txt", "2").commit()
+    publishing(world.write("site/old", "")).write("site/robots.txt", "2").write("site/new", "1").remove("site/old")
+    world.commit()
 
-    for arguments in (["plan"], ["status"], ["plan", "--explain", "publish"]):
-        assert "site/robots.txt" in world.nyl(*arguments, "-e", "dev", exits=None).stdout
+    for command_name in ("plan", "status"):
+        words = " ".join(world.nyl(command_name, "-e", "dev", exits=None).stdout.split())
+        assert "`site/robots.txt` changed, `site/new` added, `site/old` removed" in words
+    assert "site/robots.txt" in world.nyl("plan", "--explain", "publish", "-e", "dev", exits=None).stdout
 
 
 def test_other_edits_run_nothing(world: World) -> None:
@@ -137,7 +140,7 @@ def test_any_other_script_waits_while_its_consumers_continue(world: World) -> No
     result = world.reconcile("--plan", plan, "--approve-all", exits=2)
 
     [warning] = result.diagnostics
-    assert "lib/helper.sh changed" in warning["message"]
+    assert "`lib/helper.sh` changed" in warning["message"]
     assert "exclude it" in warning["fix"]
     assert "--approve" not in warning["fix"]
     assert world.ran() == ["app"]
