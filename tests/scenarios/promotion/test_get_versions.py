@@ -127,6 +127,17 @@ def test_a_rollback_of_a_promotion_marks_only_the_units_that_it_restores(world):
     assert [row["prod"]["mark"] for row in rows(world).values()] == ["rolled back", None]
 
 
+def test_a_pinned_tag_is_equal_although_the_earlier_stage_has_yet_to_deploy_a_newer_one(world):
+    def pin(staging, prod):
+        return world.environment("staging", values={"tag": staging}).environment("prod", values={"tag": prod})
+
+    service(pin("1.1", "1.0"), "api", "{{ values.tag }}", arguments=["{{ environment.metadata.name }}"])
+    world.initialise(*STAGES).reconcile("-e", "staging")
+    pin("1.2", "1.1").commit()
+    world.reconcile("-e", "prod")
+    assert cells(world, "api") == [("1.1", None)] * 2
+
+
 def test_a_unit_that_only_production_still_runs_is_behind(world):
     deployed(world).git("rm", "-q", "units/network.yaml")
     world.commit()

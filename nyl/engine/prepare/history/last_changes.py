@@ -49,12 +49,15 @@ class ChangeSearch(Struct, frozen=True):
     document: DesiredUnit
     reads: Mapping[str, str]
     """The `reads` of the unit's receipt."""
+    ignores_values: bool = False
+    """Whether an edit of the Environment's values is no change."""
 
     @property
     def key(self) -> str:
         """Identifies the search. The execution key stands for the input files."""
         reads = sha256("\0".join(self.reads).encode()).hexdigest() if self.reads else ""
-        return f"{self.commit} {self.environments[0]} {self.document.unit.name} {self.document.execution_key} {reads}"
+        key = f"{self.commit} {self.environments[0]} {self.document.unit.name} {self.document.execution_key} {reads}"
+        return f"{key} without values" if self.ignores_values else key
 
 
 class LastChange(Struct, frozen=True, array_like=True):
@@ -108,7 +111,11 @@ class _Searcher:
         for key, unit in declared.items():
             unchanged[key] = self._without_own_edits(unchanged[key], unit)
 
-        suspects = {key: unit for key, unit in declared.items() if self._edits_environment(unchanged[key], unit)}
+        suspects = {
+            key: unit
+            for key, unit in declared.items()
+            if not searches[key].ignores_values and self._edits_environment(unchanged[key], unit)
+        }
         for key, fields in self._fields_read(searches, suspects).items():
             unchanged[key] = self._without_value_edits(unchanged[key], suspects[key], fields)
 
