@@ -10,13 +10,16 @@ counts as a change. The deployed commit is the origin if none of those commits c
 matter, as for a unit with a fingerprint.
 """
 
-from collections.abc import Collection, Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
 from msgspec import Struct
 
 from nyl.core import pointers
+from nyl.core.structs import replace
 from nyl.engine.model.references import is_reference
+from nyl.engine.model.versions import BuildOrigin
 from nyl.engine.prepare.history.last_changes import ChangeSearch, LastChange, last_changes
 from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.workspace import Workspace
@@ -47,6 +50,8 @@ class VersionOrigin(Struct, frozen=True):
     commit: str
     title: str
     order: Order
+    builds: Mapping[str, BuildOrigin]
+    """By pointer, for the release values whose builder is known."""
 
 
 class Origins[KeyT](Struct, frozen=True):
@@ -74,15 +79,19 @@ def find_origins[KeyT](
         SourceRemote(workspace).refs, tips, {step.commit for each in steps.values() for step in each}
     )
     results = last_changes(workspace, history, planner.searches)
-    commits = {}
+    commits, builds = {}, {}
     for key, deployment in committed.items():
         changes = [results.get(step.search) if step.search else LastChange(step.commit, True) for step in steps[key]]
         known = [change for change in changes if change and change.commit in history]
         if len(known) == len(changes):
             newest = max(known, key=lambda change: (history.order(change.commit), change.is_found))
             commits[key] = newest.commit if newest.is_found else deployment.document.source_commit
+            builds[key] = _build_origins(steps[key], known)
     titles = history.titles(set(commits.values()))
-    found = {key: VersionOrigin(commit, titles[commit], history.order(commit)) for key, commit in commits.items()}
+    found = {
+        key: VersionOrigin(commit, titles[commit], history.order(commit), builds[key])
+        for key, commit in commits.items()
+    }
     return Origins(found, len(found) == len(committed) and all(tip in history for tip in tips), history)
 
 
@@ -91,6 +100,16 @@ class _Step(Struct, frozen=True):
 
     commit: str
     search: str | None = None
+    build: tuple[str, str] | None = None
+    """For a builder's step, the pointer of the release value, and the environment that has built it."""
+
+
+def _build_origins(steps: Sequence[_Step], changes: Sequence[LastChange]) -> dict[str, BuildOrigin]:
+    commits = defaultdict[tuple[str, str], set[str]](set)
+    for step, change in zip(steps, changes, strict=True):
+        if step.build:
+            commits[step.build].add(change.commit)
+    return {field: BuildOrigin(environment, frozenset(each)) for (field, environment), each in commits.items()}
 
 
 class _Planner:
@@ -111,7 +130,8 @@ class _Planner:
         for field in deployment.release_fields:
             if source := document.provenance.get(field):
                 environment = source.environment or deployment.environment
-                yield from self._builder_steps(environment, source.unit, source.execution_key, document.source_commit)
+                steps = self._builder_steps(environment, source.unit, source.execution_key, document.source_commit)
+                yield from _building(field, environment, steps)
             elif self._snapshots[deployment.environment].promotions or deployment.promotions:
                 with suppress(KeyError):
                     yield from self._promoted_steps(deployment, field)
@@ -130,13 +150,14 @@ class _Planner:
             value = record.values[reference["value"]]
             builder = (record.state.environment, value.unit.name)
             if value.value == pointers.get(document.resolved_spec, field):
-                yield from self._builder_steps(*builder, value.execution_key, record.source_commit)
-            elif (
-                environment.source.promotion_path == record.path
-            ):  # An earlier promotion brought both value and commit.
-                yield from self._builder_steps(*builder, None, document.source_commit)
+                steps = self._builder_steps(*builder, value.execution_key, record.source_commit)
+            elif environment.source.promotion_path == record.path:
+                # An earlier promotion brought both value and commit.
+                steps = self._builder_steps(*builder, None, document.source_commit)
             else:
                 yield _Step(document.source_commit)
+                continue
+            yield from _building(field, record.state.environment, steps)
 
     def _builder_steps(
         self, environment: str, unit: str, execution_key: str | None, latest: str, consumers: Collection[str] = ()
@@ -175,6 +196,10 @@ class _Planner:
             # With this hook a driver computes further inputs, as KubernetesPublication does by rendering its charts.
             self._renders_files[kind] = hasattr(self._workspace.recorded_driver(document.unit), "complete")
         return self._renders_files[kind] or document.inputs.fingerprint is not None
+
+
+def _building(field: str, environment: str, steps: Iterable[_Step]) -> Iterator[_Step]:
+    return (replace(step, build=(field, environment)) for step in steps)
 
 
 def _is_from_worktree(document: DesiredUnit) -> bool:

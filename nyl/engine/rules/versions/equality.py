@@ -8,7 +8,8 @@ Two deployments are equal if they agree in the release values, images and files 
 * Their specs and files are equal, as after a revert.
 * They are Kubernetes trees that were rendered from equal files and charts, apart from each target's configuration.
 
-Two builds of an image agree if their builders are equal, even though the digests differ.
+Two environments' builds of an image have different digests. They agree if their builders are equal, or, once a builder
+has run again, if the same commits had last changed them. That also holds for a build that was promoted.
 """
 
 from collections import defaultdict
@@ -18,6 +19,7 @@ from typing import Protocol
 
 from msgspec import Struct
 
+from nyl.engine.model.versions import BuildOrigin
 from nyl.engine.rules.versions.cells import UnitCell
 from nyl.engine.rules.versions.release_values import comparable, image_name, short_value
 from nyl.state.model.documents import DesiredUnit
@@ -54,6 +56,8 @@ class DeployedCell(Struct, frozen=True, eq=False):
     """For a Kubernetes tree, each Release's images, or None if they are unknown. They are not masked either."""
     sources: Mapping[str, str]
     """For a Kubernetes tree, the digests of the files and charts that it was rendered from, by name."""
+    build_origins: Mapping[str, BuildOrigin]
+    """By pointer, for the release values whose builder is known."""
     unchanged_at: frozenset[str] = frozenset()
     """The commits from `open_comparisons` up to which the source history has no change to the unit."""
     builds: Mapping[str, Build] = {}
@@ -78,7 +82,7 @@ def group_versions(deployments: Sequence[DeployedCell], history: SourceHistory) 
             if not any(_is_equal(deployed, other, history) for other in group):
                 continue
             # Equality is not transitive: a stage without a tag equals both the stage with 1.0 and the one with 1.1.
-            if not all(_may_share_group(one, other, deployments) for one in joined or [deployed] for other in group):
+            if not all(_agree(one, other) for one in joined or [deployed] for other in group):
                 continue
             if joined is None:
                 joined = group
@@ -89,19 +93,6 @@ def group_versions(deployments: Sequence[DeployedCell], history: SourceHistory) 
         if joined is None:
             groups.append([deployed])
     return [*groups]
-
-
-def _may_share_group(one: DeployedCell, other: DeployedCell, row: Sequence[DeployedCell]) -> bool:
-    """If prod runs staging's build, it agrees with dev's build as staging does, even after the builder has moved on."""
-    if _agree(one, other):
-        return True
-    return _has_equal_files(one, other) and _agree(_building_stage(one, row), _building_stage(other, row))
-
-
-def _building_stage(deployed: DeployedCell, row: Sequence[DeployedCell]) -> DeployedCell:
-    """Return the deployment that has the same values and images from builds of its own, or else this one."""
-    twins = (each for each in row if (each.values, each.releases) == (deployed.values, deployed.releases))
-    return next((each for each in twins if any(_is_own_build(each, field) for field in each.values)), deployed)
 
 
 def open_comparisons(deployments: Sequence[DeployedCell], history: SourceHistory) -> Iterator[tuple[DeployedCell, str]]:
@@ -122,9 +113,6 @@ def _is_equal(one: DeployedCell, other: DeployedCell, history: SourceHistory) ->
         return False
     if one.origin == other.origin or _were_current_together(one, other, history):
         return True
-    # The builder's files are part of a version, so an equal spec says nothing about two different builds.
-    if _has_other_build(one, other):
-        return False
     first, second = one.document, other.document
     is_unchanged = first.source_commit in other.unchanged_at or second.source_commit in one.unchanged_at
     return is_unchanged or (first.spec, first.inputs) == (second.spec, second.inputs) or _has_equal_sources(one, other)
@@ -135,19 +123,6 @@ def _has_equal_sources(one: DeployedCell, other: DeployedCell) -> bool:
     return bool(one.sources) and one.sources == other.sources
 
 
-def _has_other_build(one: DeployedCell, other: DeployedCell) -> bool:
-    """Return whether two builds differ, and their builders cannot be compared."""
-    return any(
-        one.values[field] != other.values[field]
-        for field in _separate_builds(one, other) - _comparable_builds(one, other)
-    )
-
-
-def _comparable_builds(one: DeployedCell, other: DeployedCell) -> set[str]:
-    shared = one.builds.keys() & other.builds.keys()
-    return {field for field in shared if one.builds[field].unit == other.builds[field].unit}
-
-
 def _agree(one: DeployedCell, other: DeployedCell) -> bool:
     return _has_equal_values(one, other) and _has_equal_images(one, other) and _has_equal_files(one, other)
 
@@ -155,8 +130,11 @@ def _agree(one: DeployedCell, other: DeployedCell) -> bool:
 def _has_equal_values(one: DeployedCell, other: DeployedCell) -> bool:
     if one.values == other.values:
         return True
-    compared = (one.values.keys() & other.values.keys()) - _separate_builds(one, other)
-    compared |= {field for field in _comparable_builds(one, other) if one.builds[field] != other.builds[field]}
+    builds = _separate_builds(one, other)
+    # Two registries can have different builds under one tag.
+    if any(one.values[field] != other.values[field] and not _has_equal_builders(one, other, field) for field in builds):
+        return False
+    compared = (one.values.keys() & other.values.keys()) - builds
     return all(comparable(one.values[field]) == comparable(other.values[field]) for field in compared)
 
 
@@ -181,15 +159,17 @@ def _images(deployed: DeployedCell, builds: Collection[str]) -> dict[tuple[str, 
 
 
 def _separate_builds(one: DeployedCell, other: DeployedCell) -> set[str]:
-    """Return the values that were built separately. Two builds of one commit can have different digests."""
-    shared = one.values.keys() & other.values.keys()
-    own = {field for field in shared if _is_own_build(one, field) and _is_own_build(other, field)}
-    return own | _comparable_builds(one, other)
+    """Return the values that were built in two environments. One environment's rebuild is a new version."""
+    first, second = one.build_origins, other.build_origins
+    shared = first.keys() & second.keys() & one.values.keys() & other.values.keys()
+    return {field for field in shared if first[field].environment != second[field].environment}
 
 
-def _is_own_build(deployed: DeployedCell, field: str) -> bool:
-    producer = deployed.document.provenance.get(field)
-    return producer is not None and producer.environment in (None, deployed.environment)
+def _has_equal_builders(one: DeployedCell, other: DeployedCell, field: str) -> bool:
+    first, second = one.builds.get(field), other.builds.get(field)
+    if first and second and first.unit == second.unit:
+        return first == second
+    return one.build_origins[field].commits == other.build_origins[field].commits
 
 
 def _has_equal_files(one: DeployedCell, other: DeployedCell) -> bool:

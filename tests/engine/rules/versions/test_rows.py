@@ -4,12 +4,12 @@ from types import SimpleNamespace
 
 from nyl.core.clock import Instant
 from nyl.core.structs import replace
-from nyl.engine.model.versions import Mark
+from nyl.engine.model.versions import BuildOrigin, Mark
 from nyl.engine.rules.versions.cells import UnitCell
 from nyl.engine.rules.versions.equality import Build, DeployedCell
 from nyl.engine.rules.versions.rows import compare, matches, removals, shown_row, unit_rows
 from nyl.state.model.documents import EnvironmentRecord, InputFile, InputRecord, Pause, SourceOverride
-from tests.engine.builders import NOW, RUN, desired, observed, provenance, receipt, snapshot
+from tests.engine.builders import NOW, RUN, desired, observed, receipt, snapshot
 from tests.engine.rules.tables import table
 
 HISTORY = SimpleNamespace(contains=lambda tip, commit: commit <= tip)
@@ -22,11 +22,11 @@ def ran(origin, image=None, **facts):
     return {"origin": origin, "values": {"/image": image} if image else {}} | facts
 
 
-def deployed(stage, origin, values, *, current_at=None, spec=None, files=(), is_built=False, **facts):
+def deployed(stage, origin, values, *, current_at=None, spec=None, files=(), built_in=None, **facts):
     name, override = f"stage{stage}", facts.get("override")
     inputs = InputRecord(tuple(InputFile(*file.split("=")) for file in files))
-    sources = {"/image": provenance("image")} if is_built else {}
-    document = desired(source_commit=origin, spec={"of": spec or name}, inputs=inputs, provenance=sources)
+    build = BuildOrigin(built_in, frozenset(facts.get("built_from", origin)))
+    document = desired(source_commit=origin, spec={"of": spec or name}, inputs=inputs)
     record = override and EnvironmentRecord(name, override.source_commit, ("db",), {}, override=override)
     result = observed("db", receipt(finished_at=facts.get("at", NOW)))
     state = replace(snapshot((document, result), environment_record=record), environment=name)
@@ -41,6 +41,7 @@ def deployed(stage, origin, values, *, current_at=None, spec=None, files=(), is_
         values,
         facts.get("releases", {}),
         facts.get("sources", {}),
+        {"/image": build} if built_in else {},
         facts.get("unchanged_at", ""),
         {"/image": Build("image", facts["build"])} if "build" in facts else {},
     )
@@ -70,26 +71,40 @@ def texts(*stages):
         "two registries": (ran("a", "eu.example.com/web:1"), ran("a", "us.example.com/web:1"), True),
         "a changed file": (ran("a", files=["main=2"]), ran("a", files=["main=1"]), False),
         "each stage's own file": (ran("a", files=["dev=2"]), ran("a", files=["prod=1"]), True),
-        "two builds of one commit": (ran("a", ONE, is_built=True), ran("a", TWO, is_built=True), True),
+        "two builds of one commit": (ran("a", ONE, built_in="dev"), ran("a", TWO, built_in="qa"), True),
         "builds of two commits": (
-            ran("b", ONE, is_built=True, spec="same"),
-            ran("a", TWO, is_built=True, spec="same"),
+            ran("b", ONE, built_in="dev", spec="same"),
+            ran("a", TWO, built_in="qa", spec="same"),
             False,
         ),
-        "builds by a held and a current builder": (
-            ran("a", ONE, is_built=True, build=1),
-            ran("a", TWO, is_built=True, build=2),
+        "builds of two commits with one tag": (
+            ran("b", "dev.example.com/web:latest", built_in="dev", spec="same"),
+            ran("a", "qa.example.com/web:latest", built_in="qa", spec="same"),
             False,
         ),
-        "a promoted build by an equal builder": (ran("a", ONE, is_built=True, build=1), ran("a", TWO, build=1), True),
-        "a build and an earlier promoted one": (ran("a", ONE, is_built=True), ran("a", TWO), False),
+        "an edit after builds of two commits": (
+            ran("c", ONE, built_in="dev", built_from="b"),
+            ran("c", TWO, built_in="qa", built_from="a"),
+            False,
+        ),
+        "builds by different builders": (
+            ran("a", ONE, built_in="dev", build=1),
+            ran("a", TWO, built_in="qa", build=2),
+            False,
+        ),
+        "builds of two commits by equal builders": (
+            ran("b", ONE, built_in="dev", build=1, spec="same"),
+            ran("a", TWO, built_in="qa", build=1, spec="same"),
+            True,
+        ),
+        "a build and an earlier promoted one": (ran("a", ONE, built_in="dev"), ran("a", TWO, built_in="dev"), False),
         "a Release's other tag": (ran("a", releases={"r": ("web:2",)}), ran("a", releases={"r": ("web:1",)}), False),
         "trees from equal sources": (ran("b", sources={"web": "1"}), ran("a", sources={"web": "1"}), True),
         "a tree's new template": (ran("b", sources={"web": "1", "job": "1"}), ran("a", sources={"web": "1"}), False),
         "a sidecar": (ran("a", releases={"r": ("web:1",)}), ran("a", releases={"r": ("web:1", "proxy:1")}), True),
         "a Release's own builds": (
-            ran("a", ONE, is_built=True, releases={"r": (ONE,)}),
-            ran("a", TWO, is_built=True, releases={"r": (TWO,)}),
+            ran("a", ONE, built_in="dev", releases={"r": (ONE,)}),
+            ran("a", TWO, built_in="qa", releases={"r": (TWO,)}),
             True,
         ),
     },
@@ -99,7 +114,7 @@ def test_equal_versions_share_a_number(first, second, is_equal):
 
 
 def test_a_promoted_build_equals_the_builds_that_its_source_equals():
-    versions = row(ran("a", ONE, is_built=True), ran("a", TWO, is_built=True), ran("a", TWO))
+    versions = row(ran("a", ONE, built_in="dev"), ran("a", TWO, built_in="qa"), ran("a", TWO, built_in="qa"))
     assert [each.number for each in versions.values()] == [1, 1, 1]
 
 
@@ -113,7 +128,10 @@ def test_a_stage_without_a_tag_does_not_join_two_different_tags():
         "a tag": ([ran("b", "web:2"), ran("a", "web:1")], ["2", "1 (behind)"]),
         "one tag for two versions": ([ran("b", "web:1"), ran("a", "web:1")], ["b", "a (behind)"]),
         "a digest": ([ran("b", ONE), ran("a", TWO)], ["b", "a (behind)"]),
-        "two builds with one tag": ([ran("a", each.replace("@", ":1@"), build=1) for each in (ONE, TWO)], ["1", "1"]),
+        "two builds with one tag": (
+            [ran("a", each.replace("@", ":1@"), built_in=each) for each in (ONE, TWO)],
+            ["1", "1"],
+        ),
         "two digests of one commit": ([ran("a", ONE), ran("a", TWO)], ["1" * 12, "2" * 12]),
         "nothing that differs": ([ran("a", files=["main=2"]), ran("a", files=["main=1"])], ["a #1", "a #2"]),
         "equal versions with their own origins": ([ran("c", spec="same"), ran("a", spec="same")], ["c", "a"]),
