@@ -121,5 +121,6 @@ class Publisher:
                 **fields,
             )
             outcome = act(self._unit(completion.spec), context)
+            self.diagnostics = context.warnings
             self.warnings = [each.message for each in context.warnings]
             return outcome

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from nyl.core.canonical import digest_bytes
+from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.kubernetes.sources.vendor import write_snapshot
@@ -221,7 +222,7 @@ def replacement_warnings(runners: Runners, *, forced: bool = False) -> list[str]
     runners.world.commit()
     runners.clear_cache()
     runners.publisher.plan(replace(runners.receipt, drifted=forced))
-    return [warning for warning in runners.publisher.warnings if "without a new version" in warning]
+    return [each.message for each in runners.publisher.diagnostics if each.code is Code.CHART_REPLACED]
 
 
 def vendor(runners: Runners, mode: str, archives: dict[str, bytes]) -> None:
