@@ -49,11 +49,11 @@ def test_an_equal_version_with_a_commit_of_its_own_names_the_column_that_it_equa
         "dns", False, {"staging": SAME, "prod": RunningVersion(Mark.HELD, 1, "dddddddd", "d" * 40, "Scale")}
     )
     assert lines(row)[1:4] == [
-        "dns   cccccccc  dddddddd (same as staging, held)",
+        "dns   cccccccc  dddddddd (same code as staging, held)",
         "  cccccccc Start",
         "  dddddddd Scale",
     ]
-    assert lines(row, columns=30)[3:6] == ["  dddddddd Scale", "    (same as staging)", "    held: prod"]
+    assert lines(row, columns=30)[3:6] == ["  dddddddd Scale", "    (same code as staging)", "    held: prod"]
 
 
 def test_a_narrow_terminal_groups_the_environments_by_version():
