@@ -15,6 +15,7 @@ _SHELL_WORD = re.compile(r"""(?:'[^']*'|"(?:\\.|[^"\\])*+"|\\.|[^\s;'"\\])++""")
 _COLLECTION = re.compile(r"""[\[{](?:"(?:\\.|[^"\\])*+"|[^\]}"])*+""")
 """A list or map up to its first closing bracket, as in `api_keys = ["...", "..."]`."""
 _TOKEN = re.compile(r"[\w+/=.-]+")
+_TOKEN_LIST = re.compile(r"[\w+/.-]++=*+(?:, ?[\w+/.-]++=*+(?![\w+/.-]))+")
 _LONGEST_UNQUOTED = 1000
 """Limits every reading but a quoted string or a token, because a minified script has many entries in one long line."""
 _REST_OF_LINE = re.compile(r"[^\r\n]*")
@@ -43,12 +44,20 @@ def entry_readings(text: str, start: int) -> Iterator[str]:
         yield from shlex.split(word[0])
     if quoted := _QUOTED.match(text, start):
         yield from _quoted_readings(quoted[2])
+        yield from _items(quoted[2])
     elif rest := _REST_OF_LINE.match(text, start, limit):
         line = rest[0].lstrip("\"'`")  # The closing quote may be on a line that the text lacks.
         yield line
         yield from {line.partition(end)[0] for end in _VALUE_ENDS}
+        yield from _items(line)
 
 
 def _quoted_readings(content: str) -> tuple[str, str]:
     """Return a quoted string's content as it is written, and with its escape sequences decoded."""
     return content, _ESCAPE.sub(lambda escape: escape[2] or _CONTROL_CHARACTERS.get(escape[1], escape[1]), content)
+
+
+def _items(value: str) -> list[str]:
+    """Split a list of tokens, as in `API_KEYS=abc,def`. In `Password=abc,Host=db`, the next entry is no item."""
+    items = _TOKEN_LIST.match(value)
+    return items[0].split(",") if items else []

@@ -47,6 +47,8 @@ def test_the_value_that_a_shell_reads_is_masked(line):
         ('api_keys = ["a]", "quartz-4711"]', PASSWORD),
         ('passwords = {\n  app = "other-quartz"\n  job = "quartz-4711"\n}', PASSWORD),
         *((f"{name}=quartz-4711", PASSWORD) for name in ("DBPASS", "MYSQL_ROOT_PW", "REDIS_AUTH", "STRIPE_SK")),
+        ("API_KEYS=other-quartz,quartz-4711 # old and new", PASSWORD),
+        ('API_KEYS="b3RoZXI=, quartz-4711"', PASSWORD),
         ("[default]\naws_secret_access_key = quartz-4711", PASSWORD),
         ("Server=db;Password=quartz-4711;Encrypt=true", PASSWORD),
         ("db:\n  api-key: 'quartz-4711'", PASSWORD),
@@ -65,7 +67,11 @@ def test_an_encoded_value_is_masked():
 
 
 @pytest.mark.parametrize(
-    "entry", ["HOST=", "SECRET_NAME=", "TOKEN_URL=", "PASSWORD_FILE=", "key = ", "existingSecret: ", "secretName: "]
+    "entry",
+    [
+        *("HOST=", "SECRET_NAME=", "TOKEN_URL=", "PASSWORD_FILE=", "key = ", "existingSecret: ", "secretName: "),
+        *("BYPASS=", "secret_names = ", "Password=quartz-4711,Host="),
+    ],
 )
 def test_other_values_stay_readable(entry):
     assert shown(f"{entry}production\nPASSWORD=short", "production is short") == "production is short"
