@@ -13,6 +13,7 @@ class RunCause(StrEnum):
     FIRST_DEPLOYMENT = "first-deployment"
     INPUTS = "inputs"
     FINGERPRINT = "fingerprint"
+    MANIFESTS = "manifests"
     DRIVER_VERSION = "driver-version"
     DEPENDENCY = "dependency"
     VARIABLE = "variable"

@@ -15,6 +15,7 @@ from nyl.core.sentences import Phrase, parts_of
 from nyl.engine.model.references import is_reference
 from nyl.engine.model.results import Explanation
 from nyl.engine.model.run_causes import RunCause, Trigger
+from nyl.engine.model.traits import traits_of
 from nyl.engine.rules.keys.execution_key import dependency_keys
 from nyl.state.model.documents import ConditionState, Data, DesiredUnit, ObservedUnit
 
@@ -83,7 +84,10 @@ def _other_input(before: DesiredUnit, after: DesiredUnit) -> Trigger | None:
     old_variables, new_variables = (dict.fromkeys(each.inputs.variables) for each in (before, after))
     if variables := tuple(_differences(old_variables, new_variables)):
         return Trigger(RunCause.VARIABLE, variables)
-    return Trigger(RunCause.FINGERPRINT) if before.inputs.fingerprint != after.inputs.fingerprint else None
+    if before.inputs.fingerprint == after.inputs.fingerprint:
+        return None
+    # A Kubernetes tree has no `fingerprint` command. Its driver computes one from the target's source files.
+    return Trigger(RunCause.MANIFESTS if traits_of(after.unit).publishes_manifests else RunCause.FINGERPRINT)
 
 
 def _differences[Name](before: Mapping[Name, object], after: Mapping[Name, object]) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from nyl.core.structs import replace
 from nyl.engine.model.results import Explanation
 from nyl.engine.model.run_causes import RunCause, Trigger
 from nyl.engine.rules.executions.decision import Decision, DecisionStatus, decide, decide_variables
@@ -12,6 +13,7 @@ from tests.engine.builders import KEY, OTHER_KEY, desired, failed, observed, rec
 from tests.engine.rules.tables import deleting, table, with_spec
 
 INPUTS = Trigger(RunCause.INPUTS)
+TREE = replace(desired().unit, kind="KubernetesPublication")
 
 
 @table(
@@ -47,6 +49,7 @@ def test_a_variable_with_a_new_value_is_named():
     "started, expected",
     {
         "a fingerprint": (desired(inputs=InputRecord(fingerprint=KEY)), Trigger(RunCause.FINGERPRINT)),
+        "a tree's files": (desired(unit=TREE, inputs=InputRecord(fingerprint=KEY)), Trigger(RunCause.MANIFESTS)),
         "a variable": (desired(inputs=InputRecord(variables=("REGION",))), Trigger(RunCause.VARIABLE, ("+REGION",))),
         "a dependency": (
             with_spec(desired(), dependsOn=[{"unit": "net", "rerun": True, "executionKey": KEY}]),
