@@ -1,4 +1,4 @@
-"""Follow the guides to scripts, outputs, variables, images, approvals, promotion and previews."""
+"""Follow the guides to scripts, outputs, variables, images, approvals, promotion, recipes and previews."""
 
 import re
 import shlex
@@ -65,6 +65,14 @@ def test_only_the_tested_version_is_promoted(tmp_path: Path) -> None:
     assert re.findall(r"Built \w+ in (\w+)", output) == ["dev"] * 4
     assert output.count("dev/smoke: executed") == 5
     assert output.count("prod/deploy: executed") == 4
+
+
+@pytest.mark.long
+def test_services_are_promoted_separately(tmp_path: Path) -> None:
+    edit = Step("sed -i 's/Starting portal/Restarting portal/' units/services.yaml && git commit -qam Edit")
+    output = follow(tmp_path, Step("nyl init --empty"), "docs/guide/recipes.md", edit, Step("nyl reconcile -e prod"))
+    assert re.findall(r"prod/mailer \| (.+)", output) == [f"Starting mailer {tag}" for tag in ("v1", "v2", "v1")]
+    assert re.findall(r"prod/portal \| (.+)", output) == ["Starting portal v1", "Restarting portal v1"]
 
 
 @pytest.mark.long
