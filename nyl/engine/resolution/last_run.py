@@ -23,12 +23,17 @@ class CommitProgress(Struct, frozen=True):
 def progress_of(store: StateStore, snapshot: StateSnapshot) -> CommitProgress:
     """Return the units that are up to date at the environment's commit, and those that have yet to deploy it."""
     record = snapshot.environment_record
-    if record is None or snapshot.settled:
-        return CommitProgress(frozenset(record.ownership if record else ()), frozenset())
+    if record is None:
+        return CommitProgress(frozenset(), frozenset())
     after_run = after_last_run(store, snapshot)
+    # An environment can settle without a held unit's change, and stays settled when that unit is resumed.
+    held = {unit for unit, document in after_run.desired.items() if document.hold}
+    if snapshot.settled and not held:
+        return CommitProgress(frozenset(record.ownership), frozenset())
     results = last_results(store, after_run)
     lagging = frozenset(lagging_units(after_run, record, results))
-    return CommitProgress(frozenset(record.ownership).intersection(results) - lagging, lagging)
+    checked = record.ownership if snapshot.settled else results
+    return CommitProgress(frozenset(record.ownership).intersection(checked) - lagging - held, lagging)
 
 
 def after_last_run(store: StateStore, snapshot: StateSnapshot) -> StateSnapshot:

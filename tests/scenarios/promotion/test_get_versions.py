@@ -80,6 +80,17 @@ def test_a_run_with_unit_says_nothing_about_the_other_units(world):
     assert [cell["number"] for cell in rows(world)["network"].values()] == [1, 2]
 
 
+def test_a_resumed_unit_differs_until_it_deploys_the_change_that_it_was_held_from(world):
+    promoted(world).environment("dev").environment("staging")  # A promotion's source records that it is settled.
+    world.unit("network", idempotent=True).initialise("dev", *STAGES).reconcile("-e", "staging")
+    world.nyl("hold", "-e", "staging", "--unit", "network", "--reason", "Audit")
+    world.unit("network", idempotent=True, arguments=["--ipv6"]).commit()
+    world.reconcile("-e", "dev", "-e", "staging", exits=2)
+    world.nyl("resume", "-e", "staging", "--unit", "network")
+    versions = rows(world, "network")["network"].values()
+    assert [(cell["number"], cell["mark"]) for cell in versions] == [(1, None), (2, "waiting")]
+
+
 def test_another_stage_s_configuration_leaves_production_equal_until_the_unit_changes(world):
     for stage in STAGES:
         world.environment(stage, values={"size": "small"})
