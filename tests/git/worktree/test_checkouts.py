@@ -9,6 +9,7 @@ import pytest
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.git.trees import TreeEntry, TreeListing
 from nyl.git.worktree import checkouts as module
 from nyl.git.worktree.checkouts import ReusableCheckout
 from tests.git.building import Scene
@@ -37,6 +38,10 @@ class Checkouts:
 
     def is_fresh(self) -> bool:
         return _picture(self.slot.reset(self.old)) == self.fresh
+
+    def watch_reads(self):
+        files = self.scene.git("ls-tree", "-r", "--name-only", self.old).split()
+        return self.slot.watch_reads(TreeListing.of(dict.fromkeys(files, TreeEntry("100644", self.old))))
 
     @property
     def processes(self) -> int:
@@ -222,11 +227,11 @@ def test_a_change_is_undone_if_only_directories_are_watched(
 @pytest.mark.linux
 def test_one_watch_reports_the_reads_of_each_use(checkouts: Checkouts) -> None:
     assert checkouts.is_fresh()
-    watch = checkouts.slot.watch_reads()
+    watch = checkouts.watch_reads()
     assert watch is not None
     for path in ("a/one", "README.md"):
         assert checkouts.is_fresh()  # This reads every file.
-        assert checkouts.slot.watch_reads() is watch
+        assert checkouts.watch_reads() is watch
         with watch.recording() as read:
             (checkouts.tree / path).read_bytes()
         assert read.paths == {path: 1}
@@ -234,7 +239,7 @@ def test_one_watch_reports_the_reads_of_each_use(checkouts: Checkouts) -> None:
 
 @pytest.mark.linux
 def test_more_reads_than_the_kernel_queues_are_recorded(checkouts: Checkouts) -> None:
-    watch = checkouts.slot.watch_reads()
+    watch = checkouts.watch_reads()
     assert watch is not None
     queued = int(Path("/proc/sys/fs/inotify/max_queued_events").read_text())
     with watch.recording() as read:
@@ -251,13 +256,25 @@ def test_reads_are_not_watched_without_a_spare_watch_per_directory(
     checkouts: Checkouts, monkeypatch: pytest.MonkeyPatch, spare: int
 ) -> None:
     monkeypatch.setattr("nyl.git.worktree.inotify.spare_watches", lambda: spare)
-    assert checkouts.slot.watch_reads() is None
+    assert checkouts.watch_reads() is None
 
 
 @pytest.mark.linux
 def test_reads_are_not_watched_at_the_limit_of_instances(checkouts: Checkouts, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("nyl.git.worktree.inotify._libc", lambda: SimpleNamespace(inotify_init1=lambda _: -1))
-    assert checkouts.slot.watch_reads() is None
+    assert checkouts.watch_reads() is None
+
+
+@pytest.mark.linux
+def test_reads_are_seen_in_a_directory_without_files_of_its_own(checkouts: Checkouts) -> None:
+    checkouts.scene.write("x/y\tz/ü/file", "")
+    checkouts.slot.reset(checkouts.scene.commit("Deep"))
+    watch = checkouts.slot.watch_reads(TreeListing.of({"x/y\tz/ü/file": TreeEntry("100644", checkouts.old)}))
+    assert watch is not None
+    with watch.recording() as read:
+        list((checkouts.tree / "x").iterdir())
+        (checkouts.tree / "x/y\tz/ü/file").read_bytes()
+    assert read.paths.keys() == {"x/", "x/y\tz/ü/file"}
 
 
 def test_another_commit_applies_its_attributes_to_unchanged_files(checkouts: Checkouts) -> None:

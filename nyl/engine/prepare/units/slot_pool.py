@@ -71,7 +71,8 @@ class Slot(Struct):
         Return None if the files cannot be watched. The slot closes the watch.
         """
         index = unit_checkouts.layout.places[MAIN]
-        return self.checkouts[_checkout_key(index, unit_checkouts.layout.requests[index])].watch_reads()
+        request = unit_checkouts.layout.requests[index]
+        return self.checkouts[_checkout_key(index, request)].watch_reads(request.content.entries)
 
     def free_space(self) -> None:
         """Remove the checkouts if the disk is nearly full, so that the unit's result can be recorded."""
