@@ -119,8 +119,9 @@ class Team:
     def _reconcile(self, stage, *options):
         before = self.shop.deployments()
         report = self._nyl("reconcile", "-e", stage, "--yes", *options)
-        if "NYL-ENVIRONMENT-PAUSED" in report.codes and self.random.random() < 0.7:
-            self._nyl("reconcile", "-e", stage, "--yes", "--end-rollback", *options)
+        # With --unit, the pause would remain, and the deployment would be a hotfix.
+        if "NYL-ENVIRONMENT-PAUSED" in report.codes and self.random.random() < 0.7 and not options:
+            self._nyl("reconcile", "-e", stage, "--yes", "--end-rollback")
         self.restored -= self._deployed_since(before)
 
     # Incidents

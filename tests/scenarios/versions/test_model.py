@@ -11,7 +11,7 @@ import pytest
 from tests.scenarios.versions.services import SERVICES, STAGES, Shop
 from tests.scenarios.versions.team import STEPS, Team
 
-LONG_SEEDS = range(1, 41 if os.environ.get("NYL_TEST_EXHAUSTIVE") else 4)
+LONG_SEEDS = range(1, 41) if os.environ.get("NYL_TEST_EXHAUSTIVE") else (2, 3, 4, 26)
 TAGGED = ("api", "mailer", "web", "worker")
 """The services whose release is an image's tag."""
 

@@ -149,11 +149,13 @@ class _Planner:
                 continue
             value = record.values[reference["value"]]
             builder = (record.state.environment, value.unit.name)
-            if value.value == pointers.get(document.resolved_spec, field):
+            is_running = value.value == pointers.get(document.resolved_spec, field)
+            if environment.source.promotion_path == record.path:
+                # One promotion brought both value and commit. If the builder was held, later ones repeat that value.
+                key = value.execution_key if is_running else None
+                steps = self._builder_steps(*builder, key, document.source_commit)
+            elif is_running:
                 steps = self._builder_steps(*builder, value.execution_key, record.source_commit)
-            elif environment.source.promotion_path == record.path:
-                # An earlier promotion brought both value and commit.
-                steps = self._builder_steps(*builder, None, document.source_commit)
             else:
                 yield _Step(document.source_commit)
                 continue
