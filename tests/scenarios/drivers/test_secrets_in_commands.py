@@ -187,6 +187,7 @@ def test_no_command_reveals_a_secret(world: World, server: StateServer) -> None:
     search.run("plan", "--preview", [*told("plan", "prepare"), *MODULES, 'key     = "***"', "-TOKEN=***"], exits=2)
     search.run("reconcile", "", [*told("command", "prepare"), *MODULES])
     search.run("rollback", "--yes", [*told("command", "prepare"), *MODULES])
+    search.run("get versions", "-o json", ["rolled"])
 
     server.states["/dev-db"] = server.states["/dev-db"].replace(b"remote-state", b"rotated")
     search.run("verify", "", [*told("verify", "prepare"), "db.internal *** v1", "-TOKEN=***"], exits=3)

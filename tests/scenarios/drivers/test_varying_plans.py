@@ -49,7 +49,7 @@ def resources(inputs):
 def declare(world, inputs, **spec):
     header = 'terraform {\n backend "local" {}\n}\nvariable "session" { default = "" }\n'
     world.environment().write("stacks/a/main.tf", header + resources(inputs)).write("stacks/a/src/app.py", "")
-    return stacks.stack(world, "app", **spec)
+    return stacks.stack(world, "app", env={"passthrough": ["TF_VAR_session"]}, **spec)
 
 
 def new_job(world):
@@ -68,12 +68,11 @@ def review_and_apply(world, exits=0):
 
 @pytest.mark.long
 def test_only_values_that_differ_in_each_job_stop_and_prepare_deploys_them(world, kind):
-    spec = {"kind": kind, "env": {"passthrough": ["TF_VAR_session"]}}
-    declare(world, MATCHING | VARYING, **spec).initialise()
+    declare(world, MATCHING | VARYING, kind=kind).initialise()
     stop = review_and_apply(world, exits=2).unit("app")
     assert set(stop["differingAttributes"]) == {f"terraform_data.{name}.input" for name in VARYING}
 
-    declare(world, MATCHING | VARYING, **spec, **WAY_OUT).commit()
+    declare(world, MATCHING | VARYING, kind=kind, **WAY_OUT).commit()
     assert review_and_apply(world).verdicts() == {"app": "executed"}
 
 
@@ -142,7 +141,7 @@ def approve(world, digest, unit="app", exits=0):
 def test_the_outline_of_a_stop_deploys_its_commit_and_is_marked_in_the_receipt(world, kind):
     spec = {"kind": kind, "approval": {"mode": "manual", "bind": "plan", "requireDigest": True}}
     declare(world, VARYING, **spec).initialise()
-    stop = approve(world, world.plan().unit("app")["changeDigest"], exits=2)
+    stop = approve(world, world.plan(**new_job(world)).unit("app")["changeDigest"], exits=2)
     outline = stop.unit("app")["outlineDigest"]
     assert f"replace the digest with `{outline}`" in stop.stdout
 
@@ -161,7 +160,7 @@ def test_an_outline_waives_only_the_policy_failures_that_its_stop_showed(world, 
         policies.policy(world, name, command=f"test ! -e {world.tmp}/{name}", enforcement="approval")
     (world.tmp / "cost").touch()
     declare(world, VARYING, kind=kind).initialise()
-    digest = world.plan(exits=2).unit("app")["changeDigest"]
+    digest = world.plan(exits=2, **new_job(world)).unit("app")["changeDigest"]
     outline = approve(world, digest, exits=2).unit("app")["outlineDigest"]
 
     (world.tmp / "security").touch()
