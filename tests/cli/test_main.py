@@ -255,7 +255,7 @@ def test_python_m_nyl_matches_the_program_and_ignores_local_modules(tmp_path: Pa
 
 @pytest.mark.slow
 def test_a_bug_is_reported_with_a_file_that_holds_the_traceback(tmp_path: Path) -> None:
-    (tmp_path / "sitecustomize.py").write_text("import sys\nsys.modules['nyl.engine.commands.status.status'] = None\n")
+    (tmp_path / "sitecustomize.py").write_text("import sys\nsys.modules['nyl.engine.model.requests'] = None\n")
     ended = nyl("status", cwd=tmp_path, PYTHONPATH=str(tmp_path), TMPDIR=str(tmp_path))
     (saved,) = tmp_path.glob("nyl-traceback-*.txt")
     assert ended.returncode == 1
