@@ -138,6 +138,23 @@ def test_a_rollback_of_a_promotion_marks_only_the_units_that_it_restores(world):
     assert [row["prod"]["mark"] for row in rows(world).values()] == ["rolled back", None]
 
 
+def test_a_rolled_back_service_is_not_named_after_the_image_that_it_keeps(world):
+    def release(tag, script):
+        build = f"""echo '{{"image": "api:{tag}"}}' > "$NYL_OUTPUTS" """
+        world.unit("build", script=build, idempotent=True, outputs={"image": {"type": "string"}})
+        env = {"values": {"IMAGE": from_unit("build", "image")}}
+        return world.unit("api", script=script, idempotent=True, env=env)
+
+    world.environment()
+    release("1.0", "echo good").initialise().reconcile()
+    good = rows(world)["api"]["dev"]["commit"]
+    release("1.1", "echo bad").commit()
+    world.reconcile()
+    world.nyl("rollback", "-e", "dev", "--unit", "api", "--revision", good, "--reason", "Bug", "--yes")
+    cell = rows(world)["api"]["dev"]
+    assert (cell["label"], cell["commit"], cell["mark"]) == ("1.1", good, "rolled back")
+
+
 def test_a_pinned_tag_is_equal_although_the_earlier_stage_has_yet_to_deploy_a_newer_one(world):
     def pin(staging, prod):
         return world.environment("staging", values={"tag": staging}).environment("prod", values={"tag": prod})

@@ -23,6 +23,7 @@ from nyl.engine.model.versions import BuildOrigin
 from nyl.engine.prepare.history.last_changes import ChangeSearch, LastChange, last_changes
 from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.rules.executions.rollback_holds import restored_commit
 from nyl.engine.rules.resources.attempts import last_success
 from nyl.engine.rules.versions.release_values import release_fields
 from nyl.git.origins import DeployedHistory, Order
@@ -84,7 +85,8 @@ def find_origins[KeyT](
         changes = [results.get(step.search) if step.search else LastChange(step.commit, True) for step in steps[key]]
         known = [change for change in changes if change and change.commit in history]
         if len(known) == len(changes):
-            newest = max(known, key=lambda change: (history.order(change.commit), change.is_found))
+            own = _version_changes(deployment.document, steps[key], known, history)
+            newest = max(own, key=lambda change: (history.order(change.commit), change.is_found))
             commits[key] = newest.commit if newest.is_found else deployment.document.source_commit
             builds[key] = _build_origins(steps[key], known)
     titles = history.titles(set(commits.values()))
@@ -102,6 +104,24 @@ class _Step(Struct, frozen=True):
     search: str | None = None
     build: tuple[str, str] | None = None
     """For a builder's step, the pointer of the release value, and the environment that has built it."""
+
+
+def _version_changes(
+    document: DesiredUnit, steps: Sequence[_Step], changes: Sequence[LastChange], history: DeployedHistory
+) -> Sequence[LastChange]:
+    """Omit the later builds that a rolled-back unit reads.
+
+    Suppose that one commit changes `api` and its image, and only `api` is rolled back. It keeps the new image, because
+    outputs are not restored. That commit must not name it, or --revision would deploy the bad release again.
+    """
+    if not restored_commit(document):
+        return changes
+    return [
+        change
+        for step, change in zip(steps, changes, strict=True)
+        if not (step.build and step.build[0] in document.provenance)
+        or history.contains(document.source_commit, change.commit)
+    ]
 
 
 def _build_origins(steps: Sequence[_Step], changes: Sequence[LastChange]) -> dict[str, BuildOrigin]:
