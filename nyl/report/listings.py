@@ -29,14 +29,14 @@ def plain_data(value: Any) -> Any:
     """Convert a value to JSON data: records to camelCase objects, enums and instants to strings."""
     if value is None or type(value) in (str, int, bool):  # Most values are, and the checks below are slow.
         return value
-    if (record := field_values(value)) is not None and not isinstance(value, Instant):
-        return {_camel(name): plain_data(item) for name, item in record.items()}
-    if isinstance(value, Enum):
-        return value.value
     if isinstance(value, Instant):
         return value.iso()
-    if isinstance(value, Mapping):
+    if isinstance(value, Enum):
+        return value.value
+    if isinstance(value, (dict, Mapping)):  # The check for `dict` is much faster.
         return {str(key): plain_data(item) for key, item in value.items()}
+    if (record := field_values(value)) is not None:
+        return {_camel(name): plain_data(item) for name, item in record.items()}
     if isinstance(value, Sequence | frozenset | set) and not isinstance(value, str):
         return [plain_data(item) for item in (value if isinstance(value, Sequence) else sorted(value))]
     return value

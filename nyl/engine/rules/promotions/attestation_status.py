@@ -24,12 +24,12 @@ from nyl.state.model.snapshot import StateSnapshot
 
 def unit_attestation_reports(snapshot: StateSnapshot, unit: str) -> tuple[AttestationReport, ...]:
     """Return the status of a stored unit's declared attestations, or else of those that its driver reported."""
-    desired = snapshot.desired.get(unit)
-    document = attestations.document_for(
-        snapshot.attestations.get(unit), attestations.receipt_subject(snapshot.observed.get(unit))
-    )
-    declared = declared_attestation_reports(desired.spec, document, traits_of(desired.unit)) if desired else ()
-    return declared or undeclared_reports(snapshot.observed.get(unit), snapshot)
+    desired, observed = snapshot.desired.get(unit), snapshot.observed.get(unit)
+    if desired is None or "attestations" not in desired.spec:
+        return undeclared_reports(observed, snapshot)
+    document = attestations.document_for(snapshot.attestations.get(unit), attestations.receipt_subject(observed))
+    declared = declared_attestation_reports(desired.spec, document, traits_of(desired.unit))
+    return declared or undeclared_reports(observed, snapshot)
 
 
 def environment_attestation_reports(

@@ -124,6 +124,9 @@ def _has_equal_sources(one: DeployedCell, other: DeployedCell) -> bool:
 
 
 def _agree(one: DeployedCell, other: DeployedCell) -> bool:
+    # Twelve environments have 66 pairs for each unit, and most of them are identical.
+    if one.values == other.values and one.releases == other.releases and one.document.inputs == other.document.inputs:
+        return True
     return _has_equal_values(one, other) and _has_equal_images(one, other) and _has_equal_files(one, other)
 
 
