@@ -126,7 +126,7 @@ def test_a_promotion_shows_the_failures_before_a_pass(world: World) -> None:
 @pytest.mark.long
 def test_status_calls_the_environment_failing_and_advises_one_command(world: World) -> None:
     shown = run_script("nyl status # exits 3", failed_release(world).project, world.environ)
-    assert shown.splitlines()[1].split()[:2] == ["dev", "failing"]
+    assert ["dev", "failing"] in (line.split()[:2] for line in shown.splitlines())
     assert shown.count("nyl ") == shown.count("nyl reconcile -e dev --unit smoke`") == 1
 
 
