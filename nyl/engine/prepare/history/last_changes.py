@@ -25,7 +25,8 @@ from nyl.project.loading.discovery import Project
 from nyl.project.loading.resource_files import SUFFIXES
 from nyl.project.units import UnitDocument
 from nyl.state.model.documents import DesiredUnit
-from nyl.state.model.former_names import former_names
+from nyl.state.model.former_names import environment_names, former_names
+from nyl.state.model.snapshot import StateSnapshot
 lazy from nyl.engine.rules.commits.declaration_edits import (
     DeclarationEdit,
     Declared,
@@ -65,6 +66,12 @@ class LastChange(Struct, frozen=True, array_like=True):
 
     commit: str
     is_found: bool
+
+
+def names_in_history(snapshot: StateSnapshot) -> tuple[str, ...]:
+    """Return the `environments` of a search: the environment's name, and then its former names."""
+    name = snapshot.environment
+    return name, *sorted(environment_names(snapshot.record) - {name})
 
 
 def last_changes(

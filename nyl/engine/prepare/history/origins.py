@@ -20,7 +20,7 @@ from nyl.core import pointers
 from nyl.core.structs import replace
 from nyl.engine.model.references import is_reference
 from nyl.engine.model.versions import BuildOrigin
-from nyl.engine.prepare.history.last_changes import ChangeSearch, LastChange, last_changes
+from nyl.engine.prepare.history.last_changes import ChangeSearch, LastChange, last_changes, names_in_history
 from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.rules.executions.rollback_holds import restored_commit
@@ -29,7 +29,6 @@ from nyl.engine.rules.versions.release_values import release_fields
 from nyl.git.origins import DeployedHistory, Order
 from nyl.git.worktree.snapshots import worktree_commit_of
 from nyl.state.model.documents import DesiredUnit
-from nyl.state.model.former_names import environment_names
 from nyl.state.model.promotions import PromotionRecord
 from nyl.state.model.snapshot import StateSnapshot
 
@@ -139,9 +138,7 @@ class _Planner:
         self.searches: dict[str, ChangeSearch] = {}
         self._workspace = workspace
         self._snapshots = snapshots
-        self._names = {
-            name: (name, *sorted(set(environment_names(each.record)) - {name})) for name, each in snapshots.items()
-        }
+        self._names = {name: names_in_history(each) for name, each in snapshots.items()}
         self._renders_files: dict[tuple[str, str], bool] = {}
 
     def steps(self, deployment: RecordedDeployment) -> Iterator[_Step]:

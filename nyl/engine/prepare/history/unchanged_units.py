@@ -6,12 +6,11 @@ that production is still up to date.
 
 from collections.abc import Mapping
 
-from nyl.engine.prepare.history.last_changes import ChangeSearch, last_changes
+from nyl.engine.prepare.history.last_changes import ChangeSearch, last_changes, names_in_history
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.rules.versions.release_values import release_fields
 from nyl.git.origins import DeployedHistory
 from nyl.state.model.documents import DesiredUnit
-from nyl.state.model.former_names import environment_names
 from nyl.state.model.snapshot import StateSnapshot
 
 type LaterCommit = tuple[StateSnapshot, DesiredUnit, str]
@@ -33,14 +32,8 @@ def unchanged_units[KeyT](
 
 
 def _search(snapshot: StateSnapshot, document: DesiredUnit, commit: str) -> ChangeSearch:
-    name, receipt = snapshot.environment, snapshot.observed[document.unit.name].receipt
+    receipt = snapshot.observed[document.unit.name].receipt
     assert receipt is not None
     # dev may still run the tag that staging pins, although its Environment has a newer one. Tags are compared directly.
     ignores_values = bool(release_fields([document]))
-    return ChangeSearch(
-        commit,
-        (name, *sorted(set(environment_names(snapshot.record)) - {name})),
-        document,
-        receipt.reads,
-        ignores_values,
-    )
+    return ChangeSearch(commit, names_in_history(snapshot), document, receipt.reads, ignores_values)
