@@ -16,9 +16,9 @@ from nyl.core.sentences import CommandLine
 from nyl.core.structs import replace
 from nyl.core.system import surroundings
 from nyl.engine.prepare.states.states import States
-from nyl.engine.resolution.positions import SourceAncestry
 from nyl.engine.rules.promotions.stages import environment_pipelines
 from nyl.engine.rules.rollbacks.pauses import Ancestry, is_rolled_back
+from nyl.engine.source_commit.positions import SourceAncestry
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment
 from nyl.report.markdown.run_details import MarkdownContext

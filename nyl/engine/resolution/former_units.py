@@ -20,7 +20,6 @@ from nyl.core.text import enumerated
 from nyl.engine.model.stops import Cause
 from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.resolution.foreign_producers import ForeignProducers
-from nyl.engine.resolution.forks import Forks
 from nyl.engine.resolution.producers import Unavailable
 from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.executions.decision import Decision, DecisionStatus, blocked
@@ -28,6 +27,7 @@ from nyl.engine.rules.removal.former_units import former_units, without_recorded
 from nyl.engine.rules.removal.lifecycle import is_owned, mark_active
 from nyl.engine.rules.resources.attempts import may_exist
 from nyl.engine.rules.runs.ledger import Ledger
+from nyl.engine.source_commit.forks import Forks
 from nyl.project.units import is_forward_only
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import FormerUnit

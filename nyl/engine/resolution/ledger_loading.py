@@ -16,9 +16,9 @@ from nyl.core.clock import Instant
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
+from nyl.engine.prepare.states.dead_runs import importable_runs
 from nyl.engine.prepare.states.states import ledger_of
 from nyl.engine.prepare.units.units import CheckedUnit
-from nyl.engine.resolution.dead_runs import importable_runs
 from nyl.engine.rules.recovery.dead_run_entries import sort_runs
 from nyl.engine.rules.recovery.takeover import take_over
 from nyl.engine.rules.runs.ledger import Ledger

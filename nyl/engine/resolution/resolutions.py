@@ -9,7 +9,6 @@ from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.engine.model.reads import ChangedRead
 from nyl.engine.model.stops import Stop
 from nyl.engine.prepare.units.units import CheckedUnit
-from nyl.engine.resolution.older_scripts import OlderScripts
 from nyl.engine.resolution.producers import (
     ProducerReceipt,
     Unavailable,
@@ -21,6 +20,7 @@ from nyl.engine.rules.executions.decision import (
 from nyl.engine.rules.executions.older_secrets import OlderFile
 from nyl.engine.rules.executions.retests import Retest, RetestMethod
 from nyl.engine.rules.runs.ledger import Ledger
+from nyl.engine.source_commit.older_scripts import OlderScripts
 from nyl.project.units import UnitAddress
 from nyl.state.model.documents import InputRecord, Provenance, Receipt
 

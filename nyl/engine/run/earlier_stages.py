@@ -21,7 +21,6 @@ from nyl.engine.prepare.history.unit_versions import UnitVersions
 from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.prepare.states.states import States
-from nyl.engine.resolution.positions import SourceAncestry, read_latest_position
 from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.rules.promotions.stages import earlier_stages
 from nyl.engine.rules.rollbacks.stage_messages import StageStop, unchecked_stage_warning
@@ -36,13 +35,14 @@ from nyl.engine.rules.rollbacks.stage_rollbacks import (
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.engine.run.newer_tip import NewerTip
 from nyl.engine.run.own_inputs import OwnInputs
+from nyl.engine.source_commit.positions import SourceAncestry, read_latest_position
 from nyl.project.resources import Environment
 from nyl.state.model.documents import Pause
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.store import StateStore
 lazy from nyl.engine.prepare.environments.validation import environment_producers
 lazy from nyl.engine.rules.rollbacks.pause_progress import deployed_commits
-lazy from nyl.engine.run.past_rollbacks import past_rollbacks
+lazy from nyl.engine.source_commit.past_rollbacks import past_rollbacks
 
 
 class EarlierStages(Struct, frozen=True):

@@ -26,9 +26,9 @@ from nyl.engine.execution.drivers.fingerprints import KeyInputs
 from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.prepare.environments.invocation import Invocation
 from nyl.engine.prepare.repository.remotes import SourceRemote
+from nyl.engine.prepare.states.dead_runs import importable_runs
 from nyl.engine.prepare.units.spec_hooks import CompletionOf
 from nyl.engine.prepare.units.units import CheckedUnit
-from nyl.engine.resolution.dead_runs import importable_runs
 from nyl.engine.rules.keys.execution_key import execution_key
 from nyl.engine.rules.recovery.dead_run_entries import sort_runs
 from nyl.engine.run.survey import Survey, finish_survey, start_survey

@@ -10,7 +10,7 @@ from nyl.engine.prepare.repository.sources import Source
 from nyl.engine.rules.rollbacks.pauses import SourcePosition
 from nyl.engine.rules.rollbacks.stage_rollbacks import LaterStage
 from nyl.engine.run.earlier_stages import check_earlier_stages
-from nyl.engine.run.past_rollbacks import past_rollbacks
+from nyl.engine.source_commit.past_rollbacks import past_rollbacks
 from nyl.project.github_settings import GitHubSettings
 from nyl.state.model.documents import EnvironmentRecord, Hold, Pause, SourceOverride
 from tests.engine.builders import NOW, RUN, desired, environment
@@ -57,7 +57,7 @@ def state(operations, stage="staging"):
 
 @pytest.fixture(autouse=True)
 def timeline_in_memory():
-    with patch("nyl.engine.run.past_rollbacks.Timeline", lambda access, *_: access.timeline):
+    with patch("nyl.engine.source_commit.past_rollbacks.Timeline", lambda access, *_: access.timeline):
         yield
 
 

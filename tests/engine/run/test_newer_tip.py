@@ -9,8 +9,8 @@ import pytest
 from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.prepare.environments.invocation import open_invocation
 from nyl.engine.prepare.repository.workspace import Workspace
-from nyl.engine.resolution.branch_tips import newer_tip
-from nyl.engine.resolution.source_checks import check_source
+from nyl.engine.source_commit.branch_tips import newer_tip
+from nyl.engine.source_commit.source_checks import check_source
 from tests.git.building import PatientClock
 from tests.support.process.git_processes import GitRecorder
 from tests.support.worlds.world import World

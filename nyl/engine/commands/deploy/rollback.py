@@ -53,11 +53,10 @@ from nyl.engine.prepare.environments.invocation import Invocation, open_invocati
 from nyl.engine.prepare.environments.promotions import with_renamed_path
 from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.states.dead_runs import interrupted_reconciles
 from nyl.engine.prepare.states.states import States
 from nyl.engine.promotion.promote import promote
 from nyl.engine.promotion.search import PromoteRequest
-from nyl.engine.resolution.dead_runs import interrupted_reconciles
-from nyl.engine.resolution.positions import SourceAncestry, read_source_position
 from nyl.engine.rules.advice.next_steps import ROLLBACK_REASON
 from nyl.engine.rules.plans.approvers import ApproverLookup
 from nyl.engine.rules.rollbacks import choice as rules
@@ -67,6 +66,7 @@ from nyl.engine.rules.rollbacks.continuations import Continuation
 from nyl.engine.rules.rollbacks.early_ends import recorded_hold_warning, recorded_promotion_warning, warn_if_ended_early
 from nyl.engine.rules.rollbacks.planned_rollbacks import check_effect, remaining_promotion
 from nyl.engine.rules.rollbacks.unrestored_values import removed_path_error
+from nyl.engine.source_commit.positions import SourceAncestry, read_source_position
 from nyl.git.config import Identity
 from nyl.state.model.lease import live_run
 

@@ -24,8 +24,8 @@ from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.prepare.environments.invocation import Invocation
 from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.states.dead_runs import interrupted_reconciles
 from nyl.engine.prepare.states.environment_lookup import state_of
-from nyl.engine.resolution.dead_runs import interrupted_reconciles
 from nyl.engine.rules.executions.rollback_holds import new_holds, restored_commit
 from nyl.engine.rules.rollbacks.advice import refusal, run_steps
 from nyl.engine.rules.rollbacks.choice import RollbackChoice, RollbackSpec, deployed_commit

@@ -10,8 +10,8 @@ from nyl.core.sentences import command
 from nyl.core.structs import replace
 from nyl.engine.model.results import EnvironmentReport, PromotionStatus, Report
 from nyl.engine.prepare.repository.workspace import Workspace
-from nyl.engine.resolution.positions import deployed_version
 from nyl.engine.rules.rollbacks.cautions import DeployedVersion, deploys_source, source_deployments
+from nyl.engine.source_commit.positions import deployed_version
 
 
 class SafeAdvice(Struct):

@@ -32,7 +32,6 @@ from nyl.engine.prepare.environments.promotions import with_renamed_path
 from nyl.engine.prepare.environments.secrets_files import SecretsFile
 from nyl.engine.prepare.units.units import CheckedUnit, recovery_policy
 from nyl.engine.promotion.states import SettledVersions
-from nyl.engine.resolution.positions import SourceAncestry
 from nyl.engine.rules.advice.repeat_commands import rollback_range
 from nyl.engine.rules.executions.decision import DecisionStatus
 from nyl.engine.rules.recovery.steps import units_with_rejected_state
@@ -42,6 +41,7 @@ from nyl.engine.rules.rollbacks.unrestored_values import removed_path_warning
 from nyl.engine.rules.runs.deployment import failed_executions, units_with_unfinished_attempts
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.engine.run.recorded_survey import survey_recorded
+from nyl.engine.source_commit.positions import SourceAncestry
 from nyl.project.resources import Environment
 from nyl.project.units import is_forward_only
 from nyl.state.model.documents import Condition, ConditionState

@@ -33,9 +33,9 @@ from nyl.engine.prepare.environments.invocation import Invocation
 from nyl.engine.prepare.environments.secrets_files import check_recorded_secrets
 from nyl.engine.prepare.history.recorded_units import RecordedUnit, RecordedUnits
 from nyl.engine.prepare.repository.workspace import Workspace, commit_identity
+from nyl.engine.prepare.states.dead_runs import read_state_or_wait_for_import
 from nyl.engine.prepare.states.environment_lookup import state_of
 from nyl.engine.prepare.states.states import ledger_of
-from nyl.engine.resolution.dead_runs import read_state_or_wait_for_import
 from nyl.engine.rules.executions import exec_repairs
 from nyl.engine.run.state_operations import Actor, DraftTransition, StateChange, StateOperation, operate, take_lease
 from nyl.state.model.documents import DesiredUnit, Repair

@@ -36,12 +36,11 @@ from nyl.engine.prepare.environments.invocation import Invocation
 from nyl.engine.prepare.history.rename_history import RenameHistory
 from nyl.engine.prepare.repository.runners import runner_name
 from nyl.engine.prepare.repository.workspace import Workspace, commit_identity
+from nyl.engine.prepare.states.dead_runs import interrupted_commit
 from nyl.engine.prepare.states.environment_lookup import environment_named
 from nyl.engine.removal.evidence.twins import find_twins
-from nyl.engine.resolution.dead_runs import interrupted_commit
 from nyl.engine.resolution.foreign_producers import ForeignProducers
 from nyl.engine.resolution.ledger_loading import load_ledger
-from nyl.engine.resolution.positions import read_source_position
 from nyl.engine.resolution.producer_lookup import dependencies_of
 from nyl.engine.rules.advice.repeat_commands import continuing_command, finish_rollback_command
 from nyl.engine.rules.executions.drift import outdated_observations
@@ -57,6 +56,7 @@ from nyl.engine.run.state_operations import Actor, StateChange, StateOperation, 
 from nyl.engine.run.stored_causes import with_causes
 from nyl.engine.run.transaction import Transaction, decide_and_write
 from nyl.engine.run.transitions import ledger_transition
+from nyl.engine.source_commit.positions import read_source_position
 from nyl.state.model.commit_message import SOURCE_COMMIT
 from nyl.state.model.documents import EnvironmentRecord, LifecycleState
 from nyl.state.model.snapshot import Landed, StateSnapshot, Transition

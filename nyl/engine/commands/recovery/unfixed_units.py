@@ -30,12 +30,12 @@ from nyl.engine.prepare.repository.source_branch import newer_tips
 from nyl.engine.prepare.repository.sources import decide_source
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.promotion.states import SettledVersions
-from nyl.engine.resolution.branch_tips import latest_state_commit
-from nyl.engine.resolution.sops_changes import SopsChanges, UnitFile
 from nyl.engine.rules.commits.ancestry import UnitVersion
 from nyl.engine.rules.executions.rollback_holds import has_restored_version, rollback_hold, rollback_start
 from nyl.engine.rules.rollbacks.unit_fixes import FileKey, changed_files, may_be_fixed, unfixed_error
 from nyl.engine.run.own_inputs import unit_version
+from nyl.engine.source_commit.branch_tips import latest_state_commit
+from nyl.engine.source_commit.sops_changes import SopsChanges, UnitFile
 from nyl.project.resources import Environment
 from nyl.state.model.documents import Data, DesiredUnit, InputRecord
 from nyl.state.model.snapshot import StateSnapshot

@@ -17,9 +17,9 @@ from nyl.engine.commands.teardown.teardown import tear_down_environment
 from nyl.engine.model.requests import TeardownRequest
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.repository.workspace import Workspace, commit_identity
+from nyl.engine.prepare.states.dead_runs import read_state_or_wait_for_import
 from nyl.engine.prepare.states.environment_lookup import declared_environment, for_deletion, state_of
 from nyl.engine.removal.teardowns.teardowns import Teardowns
-from nyl.engine.resolution.dead_runs import read_state_or_wait_for_import
 from nyl.engine.rules.executions.rollback_holds import is_rolled_back_unit
 from nyl.engine.rules.removal.teardown import TeardownStatus
 from nyl.engine.run.state_operations import DraftTransition, StateChange, StateOperation, operate, take_lease

@@ -8,7 +8,7 @@ from nyl.core.clock import Instant
 from nyl.core.exits import Exit
 from nyl.engine.model.results import EnvironmentReport
 from nyl.engine.prepare.environments.invocation import Invocation
-from nyl.engine.resolution.dead_runs import interrupted_commit
+from nyl.engine.prepare.states.dead_runs import interrupted_commit
 from nyl.engine.rules.runs.deployment import failed_executions, is_failed_deployment, units_with_unfinished_attempts
 from nyl.engine.run.survey import Survey
 from nyl.state.model.commit_message import has_source_override

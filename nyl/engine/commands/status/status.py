@@ -37,25 +37,25 @@ from nyl.engine.model.stops import NOT_EVALUATED
 from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.prepare.environments.invocation import Invocation, open_invocation
 from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.prepare.states.dead_runs import importable_runs, interrupted_commit
 from nyl.engine.prepare.states.undeclared_states import undeclared_states, undeclared_warnings
 from nyl.engine.removal.reports.leaving_reports import leaving_warning
 from nyl.engine.removal.reports.rename_warnings import rename_warnings, with_rename_fixes
 from nyl.engine.removal.reports.teardown_reports import status_rows
 from nyl.engine.removal.reports.teardown_warnings import waiting_warnings
-from nyl.engine.resolution.dead_runs import importable_runs, interrupted_commit
-from nyl.engine.resolution.positions import read_source_position
-from nyl.engine.resolution.source_checks import check_source
 from nyl.engine.rules.advice.attestations import failed_attestations
 from nyl.engine.rules.advice.repeat_commands import finish_rollback_command, redeploy_command
 from nyl.engine.rules.promotions.attestation_status import environment_attestation_reports
 from nyl.engine.rules.rollbacks.freezes import freeze_warning
 from nyl.engine.rules.runs.deployment import stored_failures
-from nyl.engine.run.hotfixes import find_hotfixes
 from nyl.engine.run.pauses import outdated_units
 from nyl.engine.run.recorded_survey import survey_recorded
 from nyl.engine.run.standing_warnings import standing_warnings
 from nyl.engine.run.survey import Survey
 from nyl.engine.run.waits import only_waits, with_wait
+from nyl.engine.source_commit.hotfixes import find_hotfixes
+from nyl.engine.source_commit.positions import read_source_position
+from nyl.engine.source_commit.source_checks import check_source
 from nyl.git.history import is_known_ancestor
 from nyl.project.resources import EnvironmentSource
 from nyl.state.model.documents import ObservedUnit

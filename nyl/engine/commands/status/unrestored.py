@@ -8,10 +8,10 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
 from nyl.engine.prepare.environments.invocation import Invocation
-from nyl.engine.resolution.positions import SourceAncestry
 from nyl.engine.rules.rollbacks.unrestored_units import is_unrestored
 from nyl.engine.run.recorded_survey import survey_recorded
 from nyl.engine.run.survey import Survey
+from nyl.engine.source_commit.positions import SourceAncestry
 from nyl.state.model.snapshot import StateSnapshot
 
 

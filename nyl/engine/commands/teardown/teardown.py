@@ -35,7 +35,6 @@ from nyl.engine.removal.teardowns.agenda import TeardownAgenda
 from nyl.engine.removal.teardowns.runner import teardown_runner
 from nyl.engine.removal.teardowns.teardowns import Teardowns
 from nyl.engine.resolution.ledger_loading import load_ledger
-from nyl.engine.resolution.positions import read_source_position
 from nyl.engine.rules.advice.repeat_commands import redeploy_command
 from nyl.engine.rules.plans.approvals import COPIED_DIGESTS, Approvals, approvals_by_environment
 from nyl.engine.rules.plans.approvers import Approver, ApproverLookup
@@ -45,6 +44,7 @@ from nyl.engine.rules.removal.teardown import TeardownPermissions
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.engine.run.run import Run
 from nyl.engine.run.transaction import Transaction
+from nyl.engine.source_commit.positions import read_source_position
 from nyl.project.resources import Environment
 from nyl.state.model.documents import DesiredUnit, TeardownRequested
 from nyl.state.model.snapshot import StateSnapshot

@@ -51,9 +51,9 @@ from nyl.engine.prepare.environments.invocation import Invocation, open_invocati
 from nyl.engine.prepare.history.recorded_units import RecordedUnit, RecordedUnits
 from nyl.engine.prepare.repository.runners import runner_name
 from nyl.engine.prepare.repository.workspace import Workspace, commit_identity
+from nyl.engine.prepare.states.dead_runs import read_state_or_wait_for_import
 from nyl.engine.prepare.states.states import ledger_of
 from nyl.engine.prepare.units.units import recovery_policy
-from nyl.engine.resolution.dead_runs import read_state_or_wait_for_import
 from nyl.engine.rules.advice.attestations import failed_attestations
 from nyl.engine.rules.advice.repeat_commands import redeploy_command
 from nyl.engine.rules.executions.drift import drift_repair_of

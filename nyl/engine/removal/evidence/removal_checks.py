@@ -31,7 +31,6 @@ from nyl.engine.model.unit_graph import reachable
 from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.prepare.repository.sources import as_squashed
 from nyl.engine.prepare.repository.workspace import Workspace
-from nyl.engine.resolution.forks import Forks
 from nyl.engine.rules.commits.spared_units import kept_warning
 from nyl.engine.rules.executions.forward_only import forward_only_commit
 from nyl.engine.rules.executions.older_scripts import may_be_migration
@@ -39,6 +38,7 @@ from nyl.engine.rules.removal.declarations import RecordedDrivers, can_change_po
 from nyl.engine.rules.removal.lifecycle import is_tombstone, mark_retained
 from nyl.engine.rules.resources.attempts import may_exist, producers_of
 from nyl.engine.rules.runs.ledger import Edits, Ledger
+from nyl.engine.source_commit.forks import Forks
 from nyl.project.units import DeletionPolicy, is_forward_only
 from nyl.state.model.documents import DesiredUnit, LifecycleState
 lazy from nyl.engine.removal.evidence.checkout_declarations import enabled_in_checkout, retained_in_checkout

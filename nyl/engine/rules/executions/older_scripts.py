@@ -3,7 +3,7 @@
 Suppose that `grant` has appended versions A and B of a file to a database, and the environment is rolled back. Running
 A would repeat it, and the fix would then repeat B. nyl cannot tell such a script from one that deploys something,
 unless the script sets `idempotent` or `forwardOnly`. It therefore waits for a person, and keeps the receipt of B, which
-its consumers read. `engine/resolution/older_scripts.py` finds out whether the source's version is older.
+its consumers read. `engine/source_commit/older_scripts.py` finds out whether the source's version is older.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

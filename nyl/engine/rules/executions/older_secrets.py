@@ -3,7 +3,7 @@
 Suppose that `web` decrypts its own `secrets.yaml`, as with Terragrunt's `sops_decrypt_file`, and that a password in it
 was rotated after v1. Unlike `env.secrets`, the file belongs to the commit, so a rollback to v1 would deploy the old
 password. `web` therefore waits for a person, and keeps its receipt, which its consumers read.
-`engine/resolution/older_secrets.py` reads the files.
+`engine/source_commit/older_secrets.py` reads the files.
 """
 
 from collections.abc import Collection, Sequence

@@ -29,8 +29,8 @@ from tests.engine.builders import (
 )
 from tests.engine.promotion.histories import PATHS, History
 from tests.engine.promotion.records import promoted
-from tests.engine.resolution.jobs import prepared
 from tests.engine.rules.tables import table
+from tests.engine.source_commit.jobs import prepared
 
 UNITS = (unit("db"), unit("web", "db"), unit("cdn"))
 

@@ -34,8 +34,8 @@ from tests.engine.builders import (
 )
 from tests.engine.projects import refusal
 from tests.engine.promotion.records import promoted
-from tests.engine.resolution.jobs import prepared, worktree_source
 from tests.engine.rules.tables import table
+from tests.engine.source_commit.jobs import prepared, worktree_source
 from tests.git.named_commits import NamedCommits
 
 OLD = "oldold"

@@ -16,9 +16,9 @@ from nyl.engine.prepare.units.units import CheckedUnit
 from nyl.engine.removal.evidence.removal_checks import CheckedRemovals, check_removals
 from nyl.engine.removal.evidence.removal_evidence import deletion_policies
 from nyl.engine.removal.evidence.requested_checks import commits_for_exclusions, find_protected_units
-from nyl.engine.resolution.forks import Forks
 from nyl.engine.rules.removal.declarations import RecordedDrivers
 from nyl.engine.rules.runs.ledger import Ledger
+from nyl.engine.source_commit.forks import Forks
 from nyl.project.resources import EnvironmentSource
 from nyl.project.templating.units import Rendering
 from nyl.project.units import DeletionPolicy

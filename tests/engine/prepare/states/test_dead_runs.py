@@ -1,7 +1,7 @@
 """Which unimported runs count as an environment's latest deployment, and what a saved run adds to them."""
 
 from nyl.core.structs import replace
-from nyl.engine.resolution.dead_runs import interrupted_reconciles
+from nyl.engine.prepare.states.dead_runs import interrupted_reconciles
 from nyl.engine.resolution.restored_runs import _merged_with_remote
 from nyl.state.model.coordination import Checkpoint, RunState
 from tests.engine.builders import EARLIER, NOW, RUN, desired, observed, receipt, run_ref, snapshot

@@ -12,9 +12,9 @@ from nyl.core import pointers
 from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.prepare.environments.promotions import Promotions
 from nyl.engine.prepare.units.units import CheckedUnit
-from nyl.engine.resolution.forks import Forks
 from nyl.engine.rules.executions.older_scripts import may_change, protected_version
 from nyl.engine.rules.runs.ledger import Ledger
+from nyl.engine.source_commit.forks import Forks
 from nyl.state.model.documents import DesiredUnit
 
 

@@ -3,8 +3,8 @@
 import pytest
 
 from nyl.engine.prepare.repository.sources import Source
-from tests.engine.resolution.jobs import Job, worktree_source
 from tests.engine.rules.tables import table
+from tests.engine.source_commit.jobs import Job, worktree_source
 
 CI = {"CI": "true"}
 TAG = {"refs/tags/v2": "v2"}

@@ -10,18 +10,18 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.prepare.repository.sources import Source
-from nyl.engine.resolution.rollback_check import _ROLLBACK_RULES, Follows, Rollback
-from nyl.engine.resolution.source_checks import _would_change_nothing
-from nyl.engine.resolution.source_comparison import DeployedAncestry
 from nyl.engine.rules.runs.ledger_changes import imported_record
 from nyl.engine.run.known_states import _clone_contains
+from nyl.engine.source_commit.rollback_check import _ROLLBACK_RULES, Follows, Rollback
+from nyl.engine.source_commit.source_checks import _would_change_nothing
+from nyl.engine.source_commit.source_comparison import DeployedAncestry
 from nyl.state.model.documents import InputFile, InputRecord, LifecycleState
 from nyl.units.commands.driver import CommandDriver
 from tests.engine.builders import Estate, S, codes, desired, environment, snapshot, unit
 from tests.engine.projects import refusal
 from tests.engine.promotion.records import promoted
-from tests.engine.resolution.jobs import OVERRIDE, Job, dead_run, deployed_state, prepared, worktree_source
 from tests.engine.rules.tables import table, with_identity
+from tests.engine.source_commit.jobs import OVERRIDE, Job, dead_run, deployed_state, prepared, worktree_source
 
 OLDER = "is older than"
 DIVERGED = "does not contain"

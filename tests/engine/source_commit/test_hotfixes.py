@@ -6,7 +6,7 @@ from unittest.mock import Mock, patch
 from nyl.core.structs import replace
 from nyl.engine.prepare.repository.sources import Source
 from nyl.engine.rules.rollbacks.hotfix_edits import EditOutcome
-from nyl.engine.run.hotfixes import Hotfixes, find_hotfixes
+from nyl.engine.source_commit.hotfixes import Hotfixes, find_hotfixes
 from nyl.state.model.documents import Attempts, EnvironmentRecord, SourceOverride
 from tests.engine.builders import desired, environment, observed, receipt
 from tests.engine.promotion.records import promoted
@@ -42,8 +42,8 @@ def find(commit="hotfix", override=OVERRIDE, source=None, work=("db",), declared
     comparison = SimpleNamespace(is_merged="merged".__eq__, outcomes=outcomes)
     ancestry = SimpleNamespace(is_older=lambda commit, _: commit == "v1")
     with (
-        patch("nyl.engine.run.hotfixes.HotfixComparison", return_value=comparison),
-        patch("nyl.engine.run.hotfixes.SourceAncestry", return_value=ancestry),
+        patch("nyl.engine.source_commit.hotfixes.HotfixComparison", return_value=comparison),
+        patch("nyl.engine.source_commit.hotfixes.SourceAncestry", return_value=ancestry),
     ):
         return find_hotfixes(None, prepared, ledger, override, work=set(work), only=only)
 

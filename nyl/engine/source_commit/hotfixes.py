@@ -13,13 +13,13 @@ from msgspec import Struct
 
 from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.prepare.repository.workspace import Workspace
-from nyl.engine.resolution.positions import SourceAncestry
 from nyl.engine.rules.resources.attempts import has_attempt, may_exist
 from nyl.engine.rules.rollbacks.hotfixes import LostHotfix, UnitOutcomes, lost_hotfixes
 from nyl.engine.rules.runs.ledger import Ledger
+from nyl.engine.source_commit.positions import SourceAncestry
 from nyl.state.model.documents import DesiredUnit, SourceOverride
 from nyl.state.model.former_names import former_names
-lazy from nyl.engine.resolution.hotfix_comparison import HotfixComparison
+lazy from nyl.engine.source_commit.hotfix_comparison import HotfixComparison
 
 
 class Hotfixes(Struct, frozen=True):

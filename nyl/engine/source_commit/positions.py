@@ -9,7 +9,7 @@ from msgspec import Struct
 from nyl.core.diagnostics import NylError
 from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.workspace import Workspace
-from nyl.engine.resolution.dead_runs import interrupted_reconciles, running_reconciles
+from nyl.engine.prepare.states.dead_runs import interrupted_reconciles, running_reconciles
 from nyl.engine.rules.rollbacks.pauses import Move, SourcePosition, override_after
 from nyl.git.history import is_known_ancestor, precedes
 from nyl.project.resources import Environment, EnvironmentSource

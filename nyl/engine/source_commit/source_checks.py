@@ -12,20 +12,20 @@ from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.prepare.repository.protected_refs import confirm_reachable
 from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.workspace import Workspace
-from nyl.engine.resolution.branch_tips import latest_state_commit
-from nyl.engine.resolution.dead_runs import importable_runs
-from nyl.engine.resolution.hotfix_warnings import declares_as_recorded, hotfix_loss_warnings, override_loss_warnings
-from nyl.engine.resolution.outdated_spec_source import SpecSourceHistory, check_spec_source
-from nyl.engine.resolution.source_comparison import Deployed, SourceComparison
+from nyl.engine.prepare.states.dead_runs import importable_runs
 from nyl.engine.rules.recovery.dead_run_entries import reconciled_commits
+from nyl.engine.source_commit.branch_tips import latest_state_commit
+from nyl.engine.source_commit.hotfix_warnings import declares_as_recorded, hotfix_loss_warnings, override_loss_warnings
+from nyl.engine.source_commit.outdated_spec_source import SpecSourceHistory, check_spec_source
+from nyl.engine.source_commit.source_comparison import Deployed, SourceComparison
 from nyl.git import shallow
 from nyl.project.resources import EnvironmentSource
 from nyl.state.model.documents import DesiredUnit, LifecycleState
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.store import StateStore
 lazy from nyl.engine.prepare.states.previews import check_unchanged
-lazy from nyl.engine.resolution.kept_values import kept_value_warnings
-lazy from nyl.engine.resolution.rollback_check import check_rollback
+lazy from nyl.engine.source_commit.kept_values import kept_value_warnings
+lazy from nyl.engine.source_commit.rollback_check import check_rollback
 
 
 def check_source(

@@ -4,7 +4,7 @@ Suppose that a hotfix of `db` was deployed with --source, and that `main` replac
 `override_loss_warnings` lists `db` as a unit that goes back. A commit that was deployed with --source is an *override*:
 either such a hotfix, or a rollback.
 
-The warning also covers a hotfix whose lines `main` has rewritten, which `engine/run/hotfixes.py` does not stop.
+The warning also covers a hotfix whose lines `main` has rewritten, which `hotfixes.py` does not stop.
 """
 
 from collections.abc import Collection
@@ -21,7 +21,7 @@ from nyl.state.model.documents import DesiredUnit
 from nyl.state.model.former_names import former_names
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.store import StateStore
-lazy from nyl.engine.resolution.hotfix_comparison import HotfixComparison
+lazy from nyl.engine.source_commit.hotfix_comparison import HotfixComparison
 
 
 def override_loss_warnings(

@@ -3,7 +3,7 @@
 from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.model.results import EnvironmentReport
 from nyl.engine.prepare.environments.invocation import open_invocation
-from nyl.engine.resolution.kept_values import kept_value_warnings, with_unpromoted_builds
+from nyl.engine.source_commit.kept_values import kept_value_warnings, with_unpromoted_builds
 from tests.engine.projects import workspace
 from tests.engine.rules.tables import table
 from tests.support.worlds import pipeline

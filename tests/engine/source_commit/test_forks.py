@@ -5,11 +5,11 @@ import pytest
 from nyl.engine.prepare.repository.sources import Source
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.prepare.states.states import States
-from nyl.engine.resolution.forks import Forks
+from nyl.engine.source_commit.forks import Forks
 from nyl.state.model.documents import FormerUnit
 from tests.engine.builders import Estate, StillClock, desired, environment, identity, snapshot
-from tests.engine.resolution.jobs import prepared, worktree_source
 from tests.engine.rules.tables import table
+from tests.engine.source_commit.jobs import prepared, worktree_source
 from tests.git.named_commits import NamedCommits
 from tests.support.worlds import declarations
 

@@ -32,7 +32,7 @@ from nyl.engine.prepare.environments.promotions import source_path, upstream_env
 from nyl.engine.prepare.history.unit_versions import UnitVersions
 from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.workspace import Workspace
-from nyl.engine.resolution.positions import SourceAncestry
+from nyl.engine.source_commit.positions import SourceAncestry
 from nyl.git.merges import fetch_merge_base
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, PromotionPath, ValueSelector

@@ -7,11 +7,11 @@ from nyl.core.diagnostics import Diagnostic
 from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.prepare.units.units import CheckedUnit
-from nyl.engine.resolution.forks import Forks
-from nyl.engine.resolution.sops_changes import SopsChanges, UnitFile
 from nyl.engine.rules.executions.older_secrets import OlderFile, held_secret_warning, older_file
 from nyl.engine.rules.executions.rollback_holds import is_rolled_back_unit
 from nyl.engine.rules.runs.ledger import Ledger
+from nyl.engine.source_commit.forks import Forks
+from nyl.engine.source_commit.sops_changes import SopsChanges, UnitFile
 from nyl.project.sops_files import EncryptedValues
 from nyl.state.model.documents import DesiredUnit
 

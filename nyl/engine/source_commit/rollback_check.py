@@ -27,8 +27,8 @@ from nyl.core.diagnostics import Diagnostic
 from nyl.core.manual import OUTAGE
 from nyl.engine.prepare.repository.runners import ci_run
 from nyl.engine.prepare.repository.source_branch import newer_tips
-from nyl.engine.resolution.branch_tips import is_tag_checkout
-from nyl.engine.resolution.source_comparison import SourceComparison
+from nyl.engine.source_commit.branch_tips import is_tag_checkout
+from nyl.engine.source_commit.source_comparison import SourceComparison
 from nyl.git.history import search_history, was_on_branch
 from nyl.git.merges import fetch_merge_base
 

@@ -4,12 +4,12 @@ import pytest
 
 from nyl.core.structs import replace
 from nyl.engine.prepare.repository.sources import Source
-from nyl.engine.resolution.hotfix_warnings import _describe_loss
+from nyl.engine.source_commit.hotfix_warnings import _describe_loss
 from nyl.state.model.documents import InputFile, InputRecord
 from tests.engine.builders import S, desired, unit
 from tests.engine.promotion.records import promoted
-from tests.engine.resolution.jobs import OVERRIDE, Job, prepared
 from tests.engine.rules.tables import table
+from tests.engine.source_commit.jobs import OVERRIDE, Job, prepared
 
 
 def going_back(checkout) -> list[str]:

@@ -12,8 +12,8 @@ from nyl.engine.prepare.repository.sources import Source, watch_sources
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.prepare.states.states import States
 from nyl.engine.prepare.units.inputs import UnitInputs
-from nyl.engine.resolution.branch_tips import newer_tip
-from nyl.engine.resolution.source_checks import check_source
+from nyl.engine.source_commit.branch_tips import newer_tip
+from nyl.engine.source_commit.source_checks import check_source
 from nyl.git.commits import CommitSpec, CommitWriter
 from nyl.git.worktree.snapshots import WorktreeSnapshot
 from nyl.project.resources import Environment, EnvironmentSource

@@ -15,7 +15,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.workspace import Workspace
-from nyl.engine.resolution.source_comparison import SourceComparison
+from nyl.engine.source_commit.source_comparison import SourceComparison
 from nyl.project.resources import EnvironmentSource
 lazy from nyl.git.merges import fetch_merge_base
 
