@@ -38,7 +38,7 @@ class MemoryRun(ReconcileRun):
         self._prepared, self._only = prepared, only
         self._work = _Work(
             resolver,
-            agenda.teardowns.removals,
+            agenda.coordinator.removals,
             RunLimits(only=only),
             own_inputs=None,
             rotations=None,

@@ -20,7 +20,7 @@ from nyl.engine.prepare.history.recorded_units import RecordedUnit, RecordedUnit
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.prepare.units.checkouts import UnitCheckouts, plan_checkouts
 from nyl.engine.prepare.units.units import CheckedUnit
-from nyl.engine.removal.teardowns.deletions import Deletions
+from nyl.engine.removal.teardowns.deletions import DeletionResults
 from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.executions.exec_repairs import repair_of
 from nyl.engine.rules.removal.lifecycle import is_in_progress, is_partly_removed
@@ -104,7 +104,7 @@ def plannable_execution(survey: Survey, unit: CheckedUnit, resolution: Resolutio
 
 
 def plannable_teardowns(
-    recorded: RecordedUnits, deletions: Deletions, units: Iterable[UnitReport], *, preview: bool = False
+    recorded: RecordedUnits, deletions: DeletionResults, units: Iterable[UnitReport], *, preview: bool = False
 ) -> dict[str, Plannable | Failed]:
     """Return the recorded units that would be torn down and whose drivers support plans.
 
@@ -136,7 +136,7 @@ def _needs_teardown_plan(workspace: Workspace, document: DesiredUnit, observed: 
     return repair_of(observed) is not None or not is_in_progress(document)
 
 
-def _plannable_teardown(loaded: RecordedUnit | NylError, deletions: Deletions) -> Plannable | Failed:
+def _plannable_teardown(loaded: RecordedUnit | NylError, deletions: DeletionResults) -> Plannable | Failed:
     if isinstance(loaded, NylError):
         return Failed(FailureCategory.START, retryable=True, message=loaded.diagnostic.message.rstrip("."))
     unit = loaded.unit

@@ -4,7 +4,7 @@ For `nyl plan --teardown -e dev --unit db`, `_plan_environment` takes these step
 
 1. It loads the state of `dev` into a ledger, which is never written back.
 2. It adds the same request for `db` that `nyl teardown` would record.
-3. `Teardowns` decides, as in a run, whether the teardown could start.
+3. `DeletionCoordinator` decides, as in a run, whether the teardown could start.
 4. The driver plans the teardown from the recorded spec and files of `db`, and the result becomes a *row* in the report.
 
 Each environment is a `Job`: a generator that yields while it waits for a driver, so that others can continue.
@@ -37,8 +37,8 @@ from nyl.engine.removal.reports import forced_teardowns
 from nyl.engine.removal.reports.planned_deletions import planned_deletions
 from nyl.engine.removal.reports.teardown_warnings import waiting_warnings
 from nyl.engine.removal.teardowns import requests as teardown_requests
-from nyl.engine.removal.teardowns.deletions import Deletions
-from nyl.engine.removal.teardowns.teardowns import Teardowns
+from nyl.engine.removal.teardowns.coordinator import DeletionCoordinator
+from nyl.engine.removal.teardowns.deletions import DeletionResults
 from nyl.engine.resolution.ledger_loading import load_ledger
 from nyl.engine.rules.advice.repeat_commands import redeploy_command
 from nyl.engine.rules.removal.requested_teardowns import TeardownOptions, rejected_teardowns, skipped_teardowns
@@ -117,7 +117,7 @@ def _plan_environment(
 
     # 3. Decide whether each teardown could start. The outcome is empty, because nothing has run.
     checks = teardown_requests.checks_for_request(invocation.states, environment, ledger, permissions, runner=None)
-    teardowns = Teardowns(removals, checks, ledger, only=named)
+    teardowns = DeletionCoordinator(removals, checks, ledger, only=named)
     teardowns.dry_run()
     deletions = teardowns.deletions(RunOutcome())
     wait_warnings = _wait_warnings(environment.name, deletions, named, revision)
@@ -167,7 +167,7 @@ def _dry_run_facts(environment: str, ledger: Ledger) -> RunFacts:
 
 
 def _wait_warnings(
-    environment: str, deletions: Deletions, named: frozenset[str] | None, revision: str | None
+    environment: str, deletions: DeletionResults, named: frozenset[str] | None, revision: str | None
 ) -> list[Diagnostic]:
     """Warn about the teardowns that would wait, unless they only wait for an earlier teardown of the same command."""
     quoted_revision = revision and shlex.quote(revision)

@@ -40,10 +40,10 @@ from nyl.engine.previews.corrections import corrections_at
 from nyl.engine.previews.leftovers import late_run_warnings, leftover_warnings
 from nyl.engine.previews.records import combined, write_record
 from nyl.engine.removal.teardowns.agenda import TeardownAgenda
-from nyl.engine.removal.teardowns.removals import Removals, recorded_drivers
+from nyl.engine.removal.teardowns.coordinator import DeletionCoordinator
+from nyl.engine.removal.teardowns.findings import RemovalFindings, recorded_drivers
 from nyl.engine.removal.teardowns.requests import checks_for_request
 from nyl.engine.removal.teardowns.runner import teardown_runner
-from nyl.engine.removal.teardowns.teardowns import Teardowns
 from nyl.engine.resolution.ledger_loading import load_ledger
 from nyl.engine.rules.plans.approvals import Approvals
 from nyl.engine.rules.removal.teardown import TeardownPermissions
@@ -162,7 +162,9 @@ class _Removal(TeardownRun):
         # A unit without a uid has never run, or was torn down.
         self._units = frozenset(name for name, document in ledger.documents.items() if document.unit.uid)
         # The preview no longer selects any unit.
-        removals = Removals(self._facts(snapshot), recorded_drivers(self._workspace, self._name), owned={})
+        removals = RemovalFindings(
+            self._facts(snapshot), recorded_drivers(self._workspace, self._name), declared_kinds={}
+        )
         if source_option_commit := self._recorded.source_commit:
             corrections = corrections_at(self._invocation, ledger, commit=source_option_commit)
             self._corrected_by_source = corrections.documents
@@ -180,12 +182,12 @@ class _Removal(TeardownRun):
             allow_dependents=True, allow_incomplete=allow_incomplete, needs_approvals=False
         )
         checks = checks_for_request(self._invocation.states, self._environment, ledger, permissions, runner)
-        self._agenda = TeardownAgenda(Teardowns(removals, checks, ledger), runner)
+        self._agenda = TeardownAgenda(DeletionCoordinator(removals, checks, ledger), runner)
         return removals.facts
 
     def _teardowns(self) -> Iterator[TeardownAgenda]:
         """Request every unit's deletion, and yield the teardowns. Once they have run, collect the refusals."""
-        teardowns = self._agenda.teardowns
+        teardowns = self._agenda.coordinator
         ledger = teardowns.ledger
         recorded = self._units & ledger.documents.keys()
         ledger.apply(Edits({name: self._marked_for_removal(ledger, name) for name in recorded}))
@@ -221,7 +223,7 @@ class _Removal(TeardownRun):
         document = document_to_remove(ledger.document(name), observed, was_refused=name in self.refusals.units)
         main_document = self._corrected_by_source.get(name, document)
         failed_documents = attempts_of(document, observed).versions
-        drivers = self._agenda.teardowns.removals.drivers
+        drivers = self._agenda.coordinator.removals.drivers
         has_teardown = any(map(drivers.tears_down, (main_document, *failed_documents)))
         destroys = has_teardown and name not in self.refusals.releasable
         return with_removal_request(document, self._options.requested, destroys=destroys)

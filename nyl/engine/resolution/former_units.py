@@ -24,7 +24,7 @@ from nyl.engine.resolution.producers import Unavailable
 from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.executions.decision import Decision, DecisionStatus, blocked
 from nyl.engine.rules.removal.former_units import former_units, without_recorded
-from nyl.engine.rules.removal.lifecycle import is_owned, mark_active
+from nyl.engine.rules.removal.lifecycle import is_recorded_as_declared, mark_active
 from nyl.engine.rules.resources.attempts import may_exist
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.engine.source_commit.forks import Forks
@@ -120,7 +120,7 @@ def _newer_units(prepared: PreparedEnvironment, ledger: Ledger) -> tuple[str, ..
     for name, document in sorted(ledger.documents.items()):
         if name in prepared.units:
             continue
-        is_removal_recorded = not is_owned(document)
+        is_removal_recorded = not is_recorded_as_declared(document)
         if is_removal_recorded:
             continue
         if may_exist(document, ledger.observed_of(name)) and not is_forward_only(document.spec):

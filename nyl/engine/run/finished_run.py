@@ -25,7 +25,7 @@ from nyl.engine.model.results import Leaving, Result, UnitReport
 from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.removal.reports.leaving_reports import find_leaving, recorded_before
 from nyl.engine.removal.reports.teardown_reports import dead_run_rows, run_rows
-from nyl.engine.removal.teardowns.deletions import Deletions
+from nyl.engine.removal.teardowns.deletions import DeletionResults
 from nyl.engine.resolution.resolutions import Resolution
 from nyl.engine.rules.advice.run_options import RunOptions
 from nyl.engine.rules.executions.decision import DecisionStatus
@@ -54,7 +54,7 @@ class FinishedRun(Struct, frozen=True, dict=True):
     """The units selected with --unit, or None without that option."""
     drivers: RecordedDrivers
     """Finds the drivers of recorded units, which the source commit may no longer declare."""
-    deletions: Deletions
+    deletions: DeletionResults
     """The teardowns and other results of the units that leave."""
     leaving_only: bool = False
     """Whether the run handled only the units that leave, as with --leaving."""

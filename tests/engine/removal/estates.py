@@ -6,9 +6,9 @@ from typing import Any
 from nyl.core.structs import replace
 from nyl.engine.execution.scheduling.records import RunFacts
 from nyl.engine.removal.teardowns.agenda import TeardownAgenda
-from nyl.engine.removal.teardowns.removals import Removals
+from nyl.engine.removal.teardowns.coordinator import DeletionCoordinator
+from nyl.engine.removal.teardowns.findings import RemovalFindings
 from nyl.engine.removal.teardowns.requests import decide_requests
-from nyl.engine.removal.teardowns.teardowns import Teardowns
 from nyl.engine.rules.removal.requested_teardowns import TeardownOptions
 from nyl.engine.rules.removal.teardown import TeardownPermissions
 from nyl.engine.rules.runs.ledger import Ledger
@@ -64,12 +64,12 @@ def requested(
 
 
 def _agenda(
-    estate: Estate, removals: Removals, ledger: Ledger, permissions: TeardownPermissions, only: Any, fields: Any
+    estate: Estate, removals: RemovalFindings, ledger: Ledger, permissions: TeardownPermissions, only: Any, fields: Any
 ) -> TeardownAgenda:
     checks = _with_fields(estate.checks(permissions), fields)
     runner = _with_fields(estate.runner(lambda *_: REMOVED), fields)
     assert fields.keys() <= {*removals.__struct_fields__, *checks.__struct_fields__, *runner.__struct_fields__}
-    return TeardownAgenda(Teardowns(removals, checks, ledger, only), runner)
+    return TeardownAgenda(DeletionCoordinator(removals, checks, ledger, only), runner)
 
 
 def _with_fields(value: Any, fields: Any) -> Any:

@@ -19,7 +19,7 @@ from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
 from nyl.engine.prepare.repository.workspace import Workspace, commit_identity
 from nyl.engine.prepare.states.dead_runs import read_state_or_wait_for_import
 from nyl.engine.prepare.states.environment_lookup import declared_environment, for_deletion, state_of
-from nyl.engine.removal.teardowns.teardowns import Teardowns
+from nyl.engine.removal.teardowns.coordinator import DeletionCoordinator
 from nyl.engine.rules.executions.rollback_holds import is_rolled_back_unit
 from nyl.engine.rules.removal.teardown import TeardownStatus
 from nyl.engine.run.state_operations import DraftTransition, StateChange, StateOperation, operate, take_lease
@@ -80,7 +80,7 @@ def _check_before_decommission(workspace: Workspace, operation: StateOperation) 
     read_state_or_wait_for_import(store, workspace.clock.now(), acquire_lease)
 
 
-def _check_deletable(teardowns: Teardowns) -> None:
+def _check_deletable(teardowns: DeletionCoordinator) -> None:
     """Raise an error for each unit that would keep the state from being deleted, before any teardown starts."""
     ledger = teardowns.ledger
     environment = ledger.snapshot.environment

@@ -26,7 +26,7 @@ from nyl.engine.model.results import EnvironmentReport, Result, UnitReport
 from nyl.engine.removal.reports.rename_warnings import moved_warning
 from nyl.engine.removal.reports.teardown_reports import run_rows
 from nyl.engine.removal.reports.teardown_warnings import deletion_warnings
-from nyl.engine.removal.teardowns.deletions import Deletions
+from nyl.engine.removal.teardowns.deletions import DeletionResults
 from nyl.engine.rules.executions.holds import DeclaredKinds
 from nyl.engine.rules.removal.lifecycle import Kind
 from nyl.engine.rules.runs.ledger import Ledger
@@ -45,7 +45,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
     ledger: Ledger
     outcome: RunOutcome
     """The teardowns that were started (`dispatched`), and how they ended."""
-    deletions: Deletions
+    deletions: DeletionResults
     """The result of each unit's removal, even if it needed no teardown or could not start."""
     named: frozenset[str]
     requested: TeardownRequested
@@ -113,8 +113,8 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
         environment = self.facts.environment
         yield from self.ledger.takeover.warnings
         # Warn about each removed unit that resembles another unit, because it may be a rename without `movedFrom`.
-        for name, look_alike in self.deletions.removals.look_alikes.items():
-            yield moved_warning(self.ledger, name, look_alike)
+        for name, similar_unit in self.deletions.removals.similar_units.items():
+            yield moved_warning(self.ledger, name, similar_unit)
         yield from deletion_warnings(environment, self.deletions, self.rerun_command)
         # If a teardown failed before it destroyed anything, skip it, because `deletion_warnings` has reported it.
         reports = [report for report in self.units if report.unit not in self.deletions.failed_before_start]

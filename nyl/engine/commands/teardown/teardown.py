@@ -32,8 +32,8 @@ from nyl.engine.prepare.states.environment_lookup import environment_named, for_
 from nyl.engine.removal.reports import forced_teardowns
 from nyl.engine.removal.teardowns import requests as teardown_requests
 from nyl.engine.removal.teardowns.agenda import TeardownAgenda
+from nyl.engine.removal.teardowns.coordinator import DeletionCoordinator
 from nyl.engine.removal.teardowns.runner import teardown_runner
-from nyl.engine.removal.teardowns.teardowns import Teardowns
 from nyl.engine.resolution.ledger_loading import load_ledger
 from nyl.engine.rules.advice.repeat_commands import redeploy_command
 from nyl.engine.rules.plans.approvals import COPIED_DIGESTS, Approvals, approvals_by_environment
@@ -52,7 +52,7 @@ from nyl.state.model.snapshot import StateSnapshot
 OPERATION = "teardown"
 _UNKNOWN_COMMIT = "0" * 40
 
-Precondition = Callable[[Teardowns], None]
+Precondition = Callable[[DeletionCoordinator], None]
 """Raises NylError to stop the whole command. It is called under the lease, before any teardown starts."""
 
 
@@ -169,12 +169,12 @@ class TeardownRun(Run):
         runner = teardown_runner(executor, removals, ledger, rerun_if_incomplete=rerun_command)
         states = self._invocation.states
         checks = teardown_requests.checks_for_request(states, self._environment, ledger, permissions, runner)
-        self._agenda = TeardownAgenda(Teardowns(removals, checks, ledger, only=self._units), runner)
+        self._agenda = TeardownAgenda(DeletionCoordinator(removals, checks, ledger, only=self._units), runner)
         return facts
 
     def _teardowns(self) -> Iterator[TeardownAgenda]:
         """Mark the units and yield the agenda. `Run` executes all of it, and then resumes this method to clean up."""
-        teardowns = self._agenda.teardowns
+        teardowns = self._agenda.coordinator
         ledger = teardowns.ledger
         changes_before_marks = dict(ledger.changed_documents)
         ledger.apply(teardown_requests.decide_requests(teardowns.removals, ledger, self._units, self._options))
@@ -191,7 +191,7 @@ class TeardownRun(Run):
         self._unmark_rejected(teardowns, changes_before_marks)
 
     def _conclude(self) -> TeardownConclusion:
-        teardowns = self._agenda.teardowns
+        teardowns = self._agenda.coordinator
         ledger = teardowns.ledger
         # With --fail-fast, record the unit whose missing approval kept others from starting.
         self._record_fail_fast_cause(teardowns.record)
@@ -238,7 +238,7 @@ class TeardownRun(Run):
 
         return bind_approvals(self._approvals, Approvable(self._name, leaving=leaving, reports_digest=reports_digest))
 
-    def _warn_of_forced_teardowns(self, teardowns: Teardowns) -> None:
+    def _warn_of_forced_teardowns(self, teardowns: DeletionCoordinator) -> None:
         """Warn if --unit destroys a unit despite Retain or declared consumers, unless its teardown is rejected."""
         if self._request.everything:  # --all obeys Retain and includes every consumer
             return
@@ -253,7 +253,7 @@ class TeardownRun(Run):
             if not teardowns.ledger.is_held(str(warning.unit)):
                 self._workspace.listener(Step(self._name, Announcement(warning), is_lasting=True))
 
-    def _unmark_rejected(self, teardowns: Teardowns, changes_before: Mapping[str, DesiredUnit]) -> None:
+    def _unmark_rejected(self, teardowns: DeletionCoordinator, changes_before: Mapping[str, DesiredUnit]) -> None:
         """Remove the marks of rejected teardowns, because a later reconcile would otherwise start those teardowns."""
         # A started teardown is rejected if a policy denies its plan. It is also rejected if the user has set a variable
         # such as `TF_CLI_ARGS=-target=...`, but the unit does not request it, and so would destroy more than intended.

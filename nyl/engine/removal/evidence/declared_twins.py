@@ -13,7 +13,7 @@ from nyl.core.diagnostics import Problems
 from nyl.engine.model.traits import traits_of
 from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.workspace import Workspace
-from nyl.engine.removal.evidence.look_alikes import LookAlike
+from nyl.engine.removal.evidence.similar_units import SimilarUnit
 from nyl.engine.rules.resources.attempts import for_teardown
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.project.units import RenderedUnit, UnitAddress
@@ -34,8 +34,8 @@ class DeclaredTwins:
         self._has_commit = cache(SourceRemote(workspace).has_commit)
         self.scripts_in = cache(self._scripts)
 
-    def find(self, leaving: DesiredUnit) -> Iterator[LookAlike]:
-        """Yield a leaving script's twins, first in its own environment. `LookAlike` is the type for similar units."""
+    def find(self, leaving: DesiredUnit) -> Iterator[SimilarUnit]:
+        """Yield a leaving script's twins, first in its own environment. `SimilarUnit` is the type for similar units."""
         for environment in (self._environment, *self._other_environments()):
             other_environment = None if environment == self._environment else environment
             for unit in self.scripts_in(environment).values():
@@ -47,7 +47,7 @@ class DeclaredTwins:
                     or self._is_new(unit, environment, leaving)
                     or self._has_copied_teardown(unit, environment, leaving)
                 ):
-                    yield LookAlike(unit, shares_resources=True, environment=other_environment)
+                    yield SimilarUnit(unit, shares_resources=True, environment=other_environment)
 
     def _other_environments(self) -> list[str]:
         """Return the other environments to which a script may have been added since the last run."""

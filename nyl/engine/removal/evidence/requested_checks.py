@@ -24,9 +24,9 @@ from nyl.engine.prepare.repository.source_branch import newer_tips
 from nyl.engine.prepare.repository.sources import allowed_tips, decide_source
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.removal.evidence.checkout_declarations import retained_in_checkout
-from nyl.engine.removal.evidence.look_alikes import LookAlike
 from nyl.engine.removal.evidence.removal_checks import deployed_commit
 from nyl.engine.removal.evidence.removal_evidence import deletion_policies
+from nyl.engine.removal.evidence.similar_units import SimilarUnit
 from nyl.engine.removal.evidence.twins import surviving_twins
 from nyl.engine.rules.removal.declarations import RecordedDrivers, can_change_policy, policy_of, spared_since
 from nyl.engine.rules.runs.ledger import Ledger
@@ -48,7 +48,7 @@ class ProtectedUnits(Struct, frozen=True):
 
     policies: Mapping[str, DeletionPolicy]
     """Unit's uid -> its newest deletion policy, which overrides the one in nyl's state."""
-    twins: Mapping[str, LookAlike]
+    twins: Mapping[str, SimilarUnit]
     """Script -> its twin that stays."""
 
 

@@ -10,7 +10,8 @@ database of both, so it must not start. `TwinSearch.twins` looks for `database` 
 Unrelated scripts can have equal teardowns, which is why case 3 accepts only a new one. In the next run, that teardown
 is no longer new. The run therefore stores the twin, and case 1 finds it from then on.
 
-A *look-alike* is a unit of any kind that resembles a leaving one. A twin is a `LookAlike` with `shares_resources=True`.
+A *look-alike* is a unit of any kind that resembles a leaving one. A twin is a `SimilarUnit` with
+`shares_resources=True`.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Set
@@ -26,7 +27,7 @@ from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.prepare.history.recorded_units import as_checked
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.removal.evidence.declared_twins import DeclaredTwins
-from nyl.engine.removal.evidence.look_alikes import LookAlike, find_look_alikes, is_separate
+from nyl.engine.removal.evidence.similar_units import SimilarUnit, find_similar_units, is_separate
 from nyl.engine.rules.removal.declarations import RecordedDrivers, can_change_policy, policy_of
 from nyl.engine.rules.removal.teardown_order import needed_producers
 from nyl.engine.rules.resources.attempts import for_teardown, may_exist
@@ -41,7 +42,7 @@ lazy from nyl.engine.rules.resources.twins import reads_own_name, teardown_diges
 class FoundTwins(Struct, frozen=True):
     """The units that an environment's leaving units resemble."""
 
-    look_alikes: Mapping[str, LookAlike]
+    similar_units: Mapping[str, SimilarUnit]
     """For a leaving unit, its twin, or else any other look-alike."""
     edits: Edits
     """Store the twins in the desired documents, for later runs."""
@@ -63,18 +64,18 @@ def find_twins(
         twin = next(search.twins(script), None)
         if twin is not None:
             twins[script.unit.name] = twin
-    look_alikes = find_look_alikes(prepared.units, ledger.snapshot, history) | twins
+    similar_units = find_similar_units(prepared.units, ledger.snapshot, history) | twins
     edited = {}
     for name, document in recorded.items():
         address = twins[name].address if name in twins else None
         if document.twin != address:
             edited[name] = replace(document, twin=address)
-    return FoundTwins(look_alikes, Edits(edited))
+    return FoundTwins(similar_units, Edits(edited))
 
 
 def surviving_twins(
     workspace: Workspace, ledger: Ledger, drivers: RecordedDrivers, commits: Iterable[str]
-) -> dict[str, LookAlike]:
+) -> dict[str, SimilarUnit]:
     """Map each script that `nyl teardown --all` must skip to its twin. A twin in any one of `commits` is enough."""
     found = {}
     for commit in commits:
@@ -112,7 +113,7 @@ class TwinSearch:
             if may_exist(document, observed) and not self._keeps_resources(document):
                 yield document
 
-    def twins(self, document: DesiredUnit) -> Iterator[LookAlike]:
+    def twins(self, document: DesiredUnit) -> Iterator[SimilarUnit]:
         """Yield a leaving script's twins."""
         for twin in chain(self._twins_from_earlier_run(document), self._twins_by_outputs(document)):
             # If both scripts have claims but share none, their resources are separate.
@@ -122,7 +123,7 @@ class TwinSearch:
         if document.unit.name not in self._declared.scripts_in(self._environment):
             yield from self._declared.find(document)
 
-    def survives_teardown_all(self, twin: LookAlike) -> bool:
+    def survives_teardown_all(self, twin: SimilarUnit) -> bool:
         """Return whether `nyl teardown --all` leaves a twin's resources in place."""
         name = twin.unit.name
         # The command skips held units and other environments. `twin.environment` is None for this environment.
@@ -132,7 +133,7 @@ class TwinSearch:
             return self._keeps_resources(self._recorded[name]) or name in self._protected_producers
         return twin.unit.deletion_policy is DeletionPolicy.RETAIN
 
-    def _twins_from_earlier_run(self, leaving: DesiredUnit) -> Iterator[LookAlike]:
+    def _twins_from_earlier_run(self, leaving: DesiredUnit) -> Iterator[SimilarUnit]:
         """Yield the twin that an earlier run recorded, under its current name."""
         address = leaving.twin  # `database`, or `prod/database` in another environment
         if not address and leaving.deletion is not None:
@@ -142,12 +143,12 @@ class TwinSearch:
         environment, _, name = address.rpartition("/")
         for unit in self._declared.scripts_in(environment or self._environment).values():
             if name in (unit.name, *unit.former_names):
-                yield LookAlike(unit, shares_resources=True, environment=environment or None)
+                yield SimilarUnit(unit, shares_resources=True, environment=environment or None)
         # A twin that is no longer declared keeps its resources while it is held or retained.
         if not environment and name in self._recorded:
             yield from self._twin_if_it_stays(self._recorded[name], leaving)
 
-    def _twins_by_outputs(self, leaving: DesiredUnit) -> Iterator[LookAlike]:
+    def _twins_by_outputs(self, leaving: DesiredUnit) -> Iterator[SimilarUnit]:
         """Yield the deployed scripts that stay, and have the same `teardown`, `values`, `env` and outputs."""
         name = leaving.unit.name
         digest = teardown_digest(leaving, self._ledger.observed_of(name))
@@ -186,12 +187,12 @@ class TwinSearch:
         # tombstone keeps only the unit's receipt, and has no resources that need the producers.
         return document.lifecycle is LifecycleState.RETAINED and self._drivers.tears_down(document)
 
-    def _twin_if_it_stays(self, candidate: DesiredUnit, leaving: DesiredUnit) -> Iterator[LookAlike]:
+    def _twin_if_it_stays(self, candidate: DesiredUnit, leaving: DesiredUnit) -> Iterator[SimilarUnit]:
         """Yield a recorded script as a twin if its resources must outlast the teardown of `leaving`."""
         name = candidate.unit.name
         declared = self._declared.scripts_in(self._environment).get(name)
         if declared is not None:
-            yield LookAlike(declared, shares_resources=True)
+            yield SimilarUnit(declared, shares_resources=True)
             return
         # Rebuilding an undeclared candidate from the state needs its driver. Without a uid, it has no resources.
         driver = self._workspace.recorded_driver(candidate.unit)
@@ -203,7 +204,7 @@ class TwinSearch:
         is_kept_for_consumer = name in protected and leaving.unit.name not in protected
         if is_kept_for_consumer or self._ledger.is_held(name) or self._keeps_resources(candidate):
             rebuilt_from_record = as_checked(candidate, driver, self._workspace).rendered
-            yield LookAlike(rebuilt_from_record, shares_resources=True)
+            yield SimilarUnit(rebuilt_from_record, shares_resources=True)
 
     def _keeps_resources(self, document: DesiredUnit) -> bool:
         """Return whether a unit would be retained or released instead of torn down."""

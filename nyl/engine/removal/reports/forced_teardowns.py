@@ -9,7 +9,7 @@ from nyl.engine.model.unit_graph import dependents_of
 from nyl.engine.removal.consumers.local_producers import ledger_producers
 from nyl.engine.removal.teardowns.deletion_marks import may_be_recreated
 from nyl.engine.rules.removal.declarations import policy_of
-from nyl.engine.rules.removal.lifecycle import is_in_progress, owned_kinds
+from nyl.engine.rules.removal.lifecycle import declared_kinds_in, is_in_progress
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.project.units import DeletionPolicy
 from nyl.state.model.documents import DesiredUnit
@@ -18,7 +18,7 @@ from nyl.state.model.documents import DesiredUnit
 def request_warnings(ledger: Ledger, named: Set[str]) -> Iterator[Diagnostic]:
     """Yield the warnings for the `named` units. The ledger must already record that their teardown was requested."""
     consumers = dependents_of(ledger_producers(ledger))
-    declared = owned_kinds(ledger.documents)  # the units that were declared at the last reconcile
+    declared = declared_kinds_in(ledger.documents)  # the units that were declared at the last reconcile
     for name in sorted(named):
         document = ledger.desired_of(name)
         # Skip a unit that is not deployed, or whose teardown has already started.

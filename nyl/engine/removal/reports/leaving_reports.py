@@ -12,7 +12,7 @@ from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.sentences import Clauses, Phrase, Sentence, command
 from nyl.core.text import counted
 from nyl.engine.model.results import Leaving, LeavingEffect, LeavingReason
-from nyl.engine.removal.teardowns.leaving import Marks
+from nyl.engine.removal.teardowns.marking import Marks
 from nyl.engine.rules.removal.lifecycle import LifecycleChange
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.state.model.documents import DesiredUnit, LifecycleState
@@ -36,15 +36,15 @@ def recorded_before(ledger: Ledger, marks: Marks) -> Mapping[str, DesiredUnit]:
 
 def find_leaving(
     desired: Mapping[str, DesiredUnit],
-    owned: Set[str],
+    declared_kinds: Set[str],
     why: Callable[[str], LeavingReason],
     effect: Callable[[DesiredUnit], LeavingEffect],
 ) -> tuple[Leaving, ...]:
-    """Return the deployed units that are not in the ownership set (`owned`), except tombstones and held units."""
+    """Return the deployed units that are not in the ownership set (`kinds`), except tombstones and held units."""
     leaving = []
     for name, document in sorted(desired.items()):
         is_deployed = document.unit.uid is not None
-        if name in owned or not is_deployed:
+        if name in declared_kinds or not is_deployed:
             continue
         if document.lifecycle in (LifecycleState.ACTIVE, LifecycleState.DELETING):
             leaving.append(Leaving(name, why(name), effect(document)))

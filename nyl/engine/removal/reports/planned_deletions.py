@@ -21,7 +21,7 @@ from nyl.engine.model.results import Action, Leaving, LeavingEffect, UnitReport
 from nyl.engine.model.stops import Cause, Stop
 from nyl.engine.model.teardown_blockers import are_local
 from nyl.engine.removal.reports.teardown_reports import NEVER_RAN, decided_row, undecided_row
-from nyl.engine.removal.teardowns.deletions import Deletions
+from nyl.engine.removal.teardowns.deletions import DeletionResults
 from nyl.engine.rules.executions.exec_repairs import effective_policy, repair_of
 from nyl.engine.rules.plans.approvals import approve_option
 from nyl.engine.rules.removal import teardown
@@ -45,7 +45,7 @@ _ACTIONS_BY_STATUS = {
 }
 
 
-def planned_deletions(deletions: Deletions, leaving: Mapping[str, Leaving]) -> dict[str, UnitReport]:
+def planned_deletions(deletions: DeletionResults, leaving: Mapping[str, Leaving]) -> dict[str, UnitReport]:
     """Return the rows of the units with a teardown decision, in teardown order. `leaving` says why each has left."""
     rows = {name: _planned_deletion(deletions, name, leaving.get(name)) for name in deletions.decided()}
     # `db` waits until its consumer `app` is deleted. If the same run deletes `app`, that wait is not a stop.
@@ -55,7 +55,7 @@ def planned_deletions(deletions: Deletions, leaving: Mapping[str, Leaving]) -> d
     return rows
 
 
-def planned_without_decision(deletions: Deletions) -> dict[str, UnitReport]:
+def planned_without_decision(deletions: DeletionResults) -> dict[str, UnitReport]:
     """Return the rows of tombstones, and of the removed units that are not deployed, even held ones."""
     rows = {}
     for name in deletions.left_undeployed():
@@ -74,7 +74,7 @@ def planned_without_decision(deletions: Deletions) -> dict[str, UnitReport]:
     return rows
 
 
-def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) -> UnitReport:
+def _planned_deletion(deletions: DeletionResults, name: str, leaving: Leaving | None) -> UnitReport:
     decision = deletions.record.decisions[name]
     document = deletions.record.documents[name]
     effect = deletions.record.effects[name]
@@ -93,7 +93,7 @@ def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) 
     return row
 
 
-def _planned_detail(deletions: Deletions, name: str) -> str:
+def _planned_detail(deletions: DeletionResults, name: str) -> str:
     """Explain a plan's row: the options that the deletion needs, or else the reason for its decision."""
     decision = deletions.record.decisions[name]
     document = deletions.record.documents[name]

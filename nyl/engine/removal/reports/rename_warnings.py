@@ -6,7 +6,7 @@ Suppose that a commit renames `db` to `database` without `movedFrom`. To nyl, `d
 2. Other warnings say that the teardown of `db` is pending, and that `db` owns a resource which `database` claims. Their
    fixes would compete with that advice, so `with_rename_fixes` replaces them.
 
-`Removals.look_alikes` maps `db` (`old`) to its *look-alike* `database` (`new`). A *twin* is a look-alike of a
+`RemovalFindings.look_alikes` maps `db` (`old`) to its *look-alike* `database` (`new`). A *twin* is a look-alike of a
 script, whose resources the script's teardown would delete. `moved_warning` builds NYL-UNIT-MOVED from such an entry.
 """
 
@@ -18,8 +18,8 @@ from nyl.core.sentences import Clauses, Sentence, command
 from nyl.core.structs import replace
 from nyl.engine.model.results import Leaving
 from nyl.engine.model.traits import traits_of
-from nyl.engine.removal.evidence.look_alikes import LookAlike
-from nyl.engine.removal.teardowns.deletions import Deletions
+from nyl.engine.removal.evidence.similar_units import SimilarUnit
+from nyl.engine.removal.teardowns.deletions import DeletionResults
 from nyl.engine.rules.resources.claims import recorded_owner
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.project.units import RenderedUnit
@@ -28,25 +28,25 @@ lazy from nyl.engine.rules.resources.claim_advice import move_steps
 lazy from nyl.engine.rules.resources.twins import have_claims
 
 
-def rename_warnings(deletions: Deletions, leaving: Iterable[Leaving]) -> Iterator[Diagnostic]:
+def rename_warnings(deletions: DeletionResults, leaving: Iterable[Leaving]) -> Iterator[Diagnostic]:
     """Explain how to rename or move each leaving unit that resembles another one."""
-    look_alikes = deletions.removals.look_alikes
-    old_names = (entry.unit for entry in leaving if entry.unit in look_alikes)
-    return (moved_warning(deletions.ledger, old, look_alikes[old]) for old in old_names)
+    similar_units = deletions.removals.similar_units
+    old_names = (entry.unit for entry in leaving if entry.unit in similar_units)
+    return (moved_warning(deletions.ledger, old, similar_units[old]) for old in old_names)
 
 
 def with_rename_fixes(
-    deletions: Deletions, leaving: Sequence[Leaving], diagnostics: Iterable[Diagnostic]
+    deletions: DeletionResults, leaving: Sequence[Leaving], diagnostics: Iterable[Diagnostic]
 ) -> tuple[Diagnostic, ...]:
     """Give the same fix to all warnings that one probable rename causes."""
     ledger = deletions.ledger
-    look_alikes = deletions.removals.look_alikes
+    similar_units = deletions.removals.similar_units
     warnings = list(diagnostics)
     rename_fixes = list[str]()
-    old_names = [entry.unit for entry in leaving if entry.unit in look_alikes]
+    old_names = [entry.unit for entry in leaving if entry.unit in similar_units]
     for old in old_names:
-        rename_warning = moved_warning(ledger, old, look_alikes[old])
-        if _is_too_late_to_rename(ledger, warnings, old, look_alikes[old]):
+        rename_warning = moved_warning(ledger, old, similar_units[old])
+        if _is_too_late_to_rename(ledger, warnings, old, similar_units[old]):
             warnings = [warning for warning in warnings if warning != rename_warning]
         else:
             warnings = _with_fix_of_one_rename(ledger, warnings, old, rename_warning)
@@ -59,7 +59,7 @@ def with_rename_fixes(
     return tuple(warnings)
 
 
-def moved_warning(ledger: Ledger, old: str, match: LookAlike) -> Diagnostic:
+def moved_warning(ledger: Ledger, old: str, match: SimilarUnit) -> Diagnostic:
     """Build NYL-UNIT-MOVED for a leaving unit that has a look-alike or a twin."""
     leaving = ledger.desired_of(old) or ledger.snapshot.desired.get(old)
     warning = _moved_warning_without_claims_hint(ledger, old, match)
@@ -68,12 +68,12 @@ def moved_warning(ledger: Ledger, old: str, match: LookAlike) -> Diagnostic:
     return replace(warning, fix=with_claims_hint(warning.fix, leaving, match))
 
 
-def _moved_warning_without_claims_hint(ledger: Ledger, old: str, match: LookAlike) -> Diagnostic:
+def _moved_warning_without_claims_hint(ledger: Ledger, old: str, match: SimilarUnit) -> Diagnostic:
     environment = ledger.snapshot.environment
     new = match.unit
     if match.environment is None:  # a rename within this environment
         has_run = _has_run(ledger, new.name)
-        return look_alike_warning(environment, old, new, has_run=has_run, dropped=old in ledger.dropped)
+        return similar_unit_warning(environment, old, new, has_run=has_run, dropped=old in ledger.dropped)
     fix = Sentence(f"drop {old} and keep the resources with ", command("state forget", environment, unit=old))
     if new.name == old:
         steps = move_steps(old, environment, match.environment)
@@ -82,7 +82,7 @@ def _moved_warning_without_claims_hint(ledger: Ledger, old: str, match: LookAlik
     return Diagnostic(Code.UNIT_MOVED, message, fix, Severity.WARNING, environment, old, new.location)
 
 
-def look_alike_warning(environment: str, old: str, new: RenderedUnit, *, has_run: bool, dropped: bool) -> Diagnostic:
+def similar_unit_warning(environment: str, old: str, new: RenderedUnit, *, has_run: bool, dropped: bool) -> Diagnostic:
     """Build NYL-UNIT-MOVED for a rename within one environment.
 
     `movedFrom` is too late once the new unit `has_run`. `dropped` says that this run deletes the old unit's records.
@@ -100,7 +100,7 @@ def look_alike_warning(environment: str, old: str, new: RenderedUnit, *, has_run
     return Diagnostic(Code.UNIT_MOVED, message, fix, Severity.WARNING, environment, new.name, new.location)
 
 
-def with_claims_hint(fix: str, leaving: DesiredUnit, twin: LookAlike | None) -> str:
+def with_claims_hint(fix: str, leaving: DesiredUnit, twin: SimilarUnit | None) -> str:
     """Extend a fix with the advice to declare claims, if nyl had to guess that two scripts share resources."""
     if not traits_of(leaving.unit).declares_claims:
         return fix
@@ -109,7 +109,7 @@ def with_claims_hint(fix: str, leaving: DesiredUnit, twin: LookAlike | None) -> 
     return Sentence(fix, "; to avoid this guess in the future, list each Command's resources in `spec.claims`")
 
 
-def is_guess(leaving: DesiredUnit, twin: LookAlike) -> bool:
+def is_guess(leaving: DesiredUnit, twin: SimilarUnit) -> bool:
     """Return whether a look-alike or twin was matched by its spec's text, and not by its claims."""
     return not traits_of(leaving.unit).declares_claims or not have_claims(leaving.spec, twin.unit.spec)
 
@@ -135,7 +135,7 @@ def _replace_fixes(diagnostics: Iterable[Diagnostic], chosen: Sequence[Diagnosti
     return [replace(each, fix=fix) if each in chosen else each for each in diagnostics]
 
 
-def _is_too_late_to_rename(ledger: Ledger, diagnostics: Sequence[Diagnostic], old: str, match: LookAlike) -> bool:
+def _is_too_late_to_rename(ledger: Ledger, diagnostics: Sequence[Diagnostic], old: str, match: SimilarUnit) -> bool:
     """Return whether NYL-UNIT-MOVED is redundant, because it is too late to add `movedFrom`.
 
     The new unit has then run with the same resources, and the warning about the pending teardown lists the choices.

@@ -28,7 +28,7 @@ from nyl.engine.execution.scheduling.agenda import Ended
 from nyl.engine.model.results import Action, HeldUnit, Leaving, LeavingEffect, Result, UnitReport, UnitState
 from nyl.engine.model.stops import Cause, NeededOptions, Stop
 from nyl.engine.model.traits import traits_of
-from nyl.engine.removal.teardowns.deletions import Deletions
+from nyl.engine.removal.teardowns.deletions import DeletionResults
 from nyl.engine.rules.executions.decision import is_uncertain
 from nyl.engine.rules.recovery.conditions import hold_stop
 from nyl.engine.rules.removal.lifecycle import is_in_progress
@@ -60,13 +60,13 @@ _PLAIN_RECONCILE = NeededOptions()
 NEVER_RAN = "it never ran, so only its state files are deleted"
 
 
-def run_rows(deletions: Deletions, unstarted: str) -> dict[str, UnitReport]:
+def run_rows(deletions: DeletionResults, unstarted: str) -> dict[str, UnitReport]:
     """Return each removed unit's row for a run. `unstarted` explains why ready teardowns did not start."""
     rows = {name: _run_row(deletions, name, unstarted) for name in deletions.decided()}
     for name in deletions.left_undeployed():
         rows[name] = UnitReport(name, deletions.kind_of(name), Result.REMOVED, detail="it was not deployed")
     for name in deletions.released_tombstones():
-        if not deletions.is_selected(name):  # If the unit that took the name is selected, the row describes that unit.
+        if not deletions.is_declared(name):  # If the unit that took the name is selected, the row describes that unit.
             rows[name] = UnitReport(name, deletions.kind_of(name), Result.RELEASED)
     for name, document in deletions.tombstones_and_holds():
         is_held = document.lifecycle is LifecycleState.HELD
@@ -76,7 +76,7 @@ def run_rows(deletions: Deletions, unstarted: str) -> dict[str, UnitReport]:
     return rows
 
 
-def _run_row(deletions: Deletions, name: str, why_unstarted: str) -> UnitReport:
+def _run_row(deletions: DeletionResults, name: str, why_unstarted: str) -> UnitReport:
     ended = deletions.outcome.ended.get(name)
     if ended is not None:
         return _finished_row(deletions, ended, deletions.record.decisions[name])
@@ -86,7 +86,7 @@ def _run_row(deletions: Deletions, name: str, why_unstarted: str) -> UnitReport:
     return with_stopped_plan(_unstarted_row(deletions, name, why_unstarted), deletions.ledger)
 
 
-def _finished_row(deletions: Deletions, ended: Ended, decision: TeardownDecision) -> UnitReport:
+def _finished_row(deletions: DeletionResults, ended: Ended, decision: TeardownDecision) -> UnitReport:
     # The decision is renewed after a teardown ends. UNCERTAIN then means that repeating the teardown is unsafe.
     next_run_recovers = decision.status is not TeardownStatus.UNCERTAIN
     row = finished_row(ended, ended.started.document.unit.kind, recovers=next_run_recovers)
@@ -100,7 +100,7 @@ def _finished_row(deletions: Deletions, ended: Ended, decision: TeardownDecision
     return row
 
 
-def _unstarted_row(deletions: Deletions, name: str, why_unstarted: str) -> UnitReport:
+def _unstarted_row(deletions: DeletionResults, name: str, why_unstarted: str) -> UnitReport:
     status = deletions.record.decisions[name].status
     verdict = _RESULTS_BY_STATUS.get(status, _unfinished_result(deletions.record.documents[name]))
     is_ready = status is TeardownStatus.READY
@@ -124,16 +124,17 @@ def _unfinished_result(document: DesiredUnit) -> Result:
     return Result.TEARING_DOWN if is_in_progress(document) else Result.PENDING_TEARDOWN
 
 
-def dead_run_rows(deletions: Deletions, owned: Set[str]) -> dict[str, UnitReport]:
-    """Return the rows of the removed units that a dead run changed. `owned` has the units that are still selected.
+def dead_run_rows(deletions: DeletionResults, declared_kinds: Set[str]) -> dict[str, UnitReport]:
+    """Return the rows of the removed units that a dead run changed. `declared_kinds` has the units that are still
+    selected.
 
     A run with --unit deletes no units, so it reports these rows instead of `run_rows`.
     """
     changed_by_dead_runs = deletions.ledger.takeover.touched
-    return {name: _dead_run_row(deletions, name) for name in sorted(changed_by_dead_runs - owned)}
+    return {name: _dead_run_row(deletions, name) for name in sorted(changed_by_dead_runs - declared_kinds)}
 
 
-def _dead_run_row(deletions: Deletions, name: str) -> UnitReport:
+def _dead_run_row(deletions: DeletionResults, name: str) -> UnitReport:
     observed = deletions.observed_of(name)
     document = deletions.ledger.desired_of(name)  # None if the dead run tore the unit down
     default_verdict = _unfinished_result(document) if document else Result.REMOVED
@@ -145,7 +146,7 @@ def _dead_run_row(deletions: Deletions, name: str) -> UnitReport:
 
 
 def status_rows(
-    deletions: Deletions, running: Mapping[str, str], leaving: Mapping[str, Leaving]
+    deletions: DeletionResults, running: Mapping[str, str], leaving: Mapping[str, Leaving]
 ) -> dict[str, UnitReport]:
     """Return each removed unit's status. `running` maps the units that are being torn down to their run ID."""
     rows = {}
@@ -163,7 +164,7 @@ def status_rows(
     return {name: replace(row, receipt=_receipt_status(deletions.observed_of(name))) for name, row in rows.items()}
 
 
-def _pending_row(deletions: Deletions, name: str) -> UnitReport:
+def _pending_row(deletions: DeletionResults, name: str) -> UnitReport:
     """Report a unit whose deletion a run has recorded or started, but not finished."""
     decision = deletions.record.decisions[name]
     status = decision.status
@@ -178,7 +179,7 @@ def _pending_row(deletions: Deletions, name: str) -> UnitReport:
     return _status_row(deletions, name, verdict, deletions.detail_of(name) or condition_reason or wait_reason)
 
 
-def _newly_leaving_row(deletions: Deletions, name: str, leaving: Leaving | None) -> UnitReport:
+def _newly_leaving_row(deletions: DeletionResults, name: str, leaving: Leaving | None) -> UnitReport:
     """Report a unit that has left since the last run. `leaving` says why, and is None after a change of kind."""
     observed = deletions.observed_of(name)
     condition = observed.condition if observed else None
@@ -190,7 +191,7 @@ def _newly_leaving_row(deletions: Deletions, name: str, leaving: Leaving | None)
     return _status_row(deletions, name, UnitState.PENDING_TEARDOWN, Clauses(why, effect))
 
 
-def _status_row(deletions: Deletions, name: str, verdict: UnitState, detail: str) -> UnitReport:
+def _status_row(deletions: DeletionResults, name: str, verdict: UnitState, detail: str) -> UnitReport:
     row = decided_row(deletions, name, verdict, detail)
     observed = deletions.observed_of(name)
     if row.stop is not None or observed is None:
@@ -206,7 +207,7 @@ def _receipt_status(observed: ObservedUnit | None) -> str:
     return "none" if observed is None or observed.receipt is None else "current"
 
 
-def decided_row(deletions: Deletions, name: str, verdict: Result | Action | UnitState, detail: str) -> UnitReport:
+def decided_row(deletions: DeletionResults, name: str, verdict: Result | Action | UnitState, detail: str) -> UnitReport:
     """Build the row of a unit with a teardown decision. If a Command is torn down, the row shows its script."""
     decision = deletions.record.decisions[name]
     document = deletions.record.documents[name]
@@ -222,7 +223,7 @@ def decided_row(deletions: Deletions, name: str, verdict: Result | Action | Unit
 
 
 def undecided_row(
-    deletions: Deletions, name: str, verdict: Result | Action | UnitState, *, is_held: bool
+    deletions: DeletionResults, name: str, verdict: Result | Action | UnitState, *, is_held: bool
 ) -> UnitReport:
     """Build the row of a tombstone, or of a held unit that is not deployed."""
     stop = _hold_stop(deletions, name) if is_held else None
@@ -230,7 +231,7 @@ def undecided_row(
     return UnitReport(name, deletions.kind_of(name), verdict, run=deletions.run_of(name), stop=stop, hold=hold)
 
 
-def _hold_stop(deletions: Deletions, name: str) -> Stop:
+def _hold_stop(deletions: DeletionResults, name: str) -> Stop:
     return hold_stop(deletions.ledger.snapshot, deletions.ledger.hold_reason(name))
 
 

@@ -30,7 +30,7 @@ from nyl.engine.model.results import ALLOW_TEARDOWN, LEFT_OWNERSHIP_SET
 from nyl.engine.model.stops import Cause, NeededOptions, Stop
 from nyl.engine.model.teardown_blockers import Consumer, are_local
 from nyl.engine.removal.reports.rename_warnings import is_guess, with_claims_hint
-from nyl.engine.removal.teardowns.deletions import Deletions
+from nyl.engine.removal.teardowns.deletions import DeletionResults
 from nyl.engine.rules.advice.next_steps import allowing_command, is_preview_step, teardown_step, varying_plan_advice
 from nyl.engine.rules.commits.ancestry import tip_warning
 from nyl.engine.rules.recovery.steps import retry_command
@@ -53,7 +53,9 @@ WAIT_CODES = {
 """The statuses that `wait_warning` explains."""
 
 
-def wait_warning(deletions: Deletions, document: DesiredUnit, stop: Stop, request: CommandLine | None) -> Diagnostic:
+def wait_warning(
+    deletions: DeletionResults, document: DesiredUnit, stop: Stop, request: CommandLine | None
+) -> Diagnostic:
     """Explain why a deletion waits. The status selects the code, and the stop's more specific cause the text."""
     environment = deletions.ledger.snapshot.environment
     unit = document.unit.name
@@ -82,7 +84,7 @@ def wait_warning(deletions: Deletions, document: DesiredUnit, stop: Stop, reques
     return Diagnostic(WAIT_CODES[decision.status], message, fix, Severity.WARNING, environment, unit)
 
 
-def _teardown_not_allowed(deletions: Deletions, document: DesiredUnit, stop: Stop) -> tuple[str, str]:
+def _teardown_not_allowed(deletions: DeletionResults, document: DesiredUnit, stop: Stop) -> tuple[str, str]:
     # --allow-teardown starts all waiting teardowns. If that would apply another unit's plan without a review,
     # `allowing_command` omits the option, and `teardown_step` then allows only this unit.
     reconcile = allowing_command(
@@ -114,22 +116,22 @@ def _forget_step(environment: str, unit: str) -> str:
     return Sentence(let_go, command("state forget", environment, unit=unit))
 
 
-def _shared_resources(deletions: Deletions, document: DesiredUnit, stop: Stop) -> tuple[str, str]:
+def _shared_resources(deletions: DeletionResults, document: DesiredUnit, stop: Stop) -> tuple[str, str]:
     """Explain that another unit appears to manage the same resources, as after a rename without `movedFrom`."""
     environment = document.unit.environment
     unit = document.unit.name
-    look_alike = deletions.removals.look_alikes.get(unit)
+    similar_unit = deletions.removals.similar_units.get(unit)
     # `nyl teardown` overrides a guess from two similar specs. If both units claim a resource, a claim must change.
     if_unrelated = Sentence("run ", command("teardown", environment, unit=unit))
-    if look_alike is not None and not is_guess(document, look_alike):
-        if_unrelated = Sentence(f"correct `spec.claims` of {look_alike.address}")
+    if similar_unit is not None and not is_guess(document, similar_unit):
+        if_unrelated = Sentence(f"correct `spec.claims` of {similar_unit.address}")
     fix = Sentence(_forget_step(environment, unit), "; if the two units are unrelated, ", if_unrelated)
     message = Sentence(_skipped_because(environment, unit), "unit ", stop.text)
     # After a guess about a script, also advise declaring `spec.claims`.
-    return message, with_claims_hint(fix, document, look_alike)
+    return message, with_claims_hint(fix, document, similar_unit)
 
 
-def _never_succeeded(deletions: Deletions, document: DesiredUnit, request: CommandLine | None) -> tuple[str, str]:
+def _never_succeeded(deletions: DeletionResults, document: DesiredUnit, request: CommandLine | None) -> tuple[str, str]:
     environment = document.unit.environment
     unit = document.unit.name
     why = Sentence(why_unproven(deletions.observed_of(unit)), ", and that spec may name resources that are not its own")
@@ -152,7 +154,7 @@ def _never_succeeded(deletions: Deletions, document: DesiredUnit, request: Comma
     )
 
 
-def interruption_warning(deletions: Deletions, document: DesiredUnit, request: CommandLine | None) -> Diagnostic:
+def interruption_warning(deletions: DeletionResults, document: DesiredUnit, request: CommandLine | None) -> Diagnostic:
     """Explain how to keep the unit of an interrupted teardown, and how to finish that teardown."""
     environment = document.unit.environment
     unit = document.unit.name
@@ -242,14 +244,16 @@ def is_kind_change(document: DesiredUnit) -> bool:
 # Teardowns that a consumer prevents.
 
 
-def _in_use_fix(deletions: Deletions, unit: str, consumers: Sequence[Consumer], request: CommandLine | None) -> str:
+def _in_use_fix(
+    deletions: DeletionResults, unit: str, consumers: Sequence[Consumer], request: CommandLine | None
+) -> str:
     """Advise how to end the consumers' dependency on `unit`.
 
     Most fixes end with the `override`, "to tear it down anyway, ...", which adds --allow-dependents.
     """
     environment = deletions.ledger.snapshot.environment
     override = _override_step(deletions.record.documents[unit], deletions.record.decisions[unit], request)
-    consumer_stays_in_other_environment = unit in deletions.record.kept_for_foreign_consumer
+    consumer_stays_in_other_environment = unit in deletions.record.used_elsewhere
     files_refer_to_unit = any(consumer.is_declared_reader for consumer in consumers)
     if consumer_stays_in_other_environment or files_refer_to_unit:
         return Clauses(dependents_fix(environment, unit, consumers), override)
@@ -261,7 +265,7 @@ def _in_use_fix(deletions: Deletions, unit: str, consumers: Sequence[Consumer], 
 
 
 def _same_environment_fix(
-    deletions: Deletions, unit: str, consumers: Sequence[Consumer], override: str, request: CommandLine | None
+    deletions: DeletionResults, unit: str, consumers: Sequence[Consumer], override: str, request: CommandLine | None
 ) -> str:
     """Advise on consumers that are all in the unit's environment, and whose files no longer refer to the unit.
 
@@ -281,7 +285,7 @@ def _same_environment_fix(
     return Clauses(Sentence(forget, ", then ", retry), override)
 
 
-def _is_kept_by_teardown_all(deletions: Deletions, consumer: str) -> bool:
+def _is_kept_by_teardown_all(deletions: DeletionResults, consumer: str) -> bool:
     """Return whether `nyl teardown --all` keeps a consumer's resources, and therefore its producers."""
     decision = deletions.record.decisions.get(consumer)
     return decision is not None and decision.status is TeardownStatus.PROTECTS_PRODUCERS

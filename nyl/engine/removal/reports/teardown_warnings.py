@@ -31,7 +31,7 @@ from nyl.engine.removal.reports.teardown_waits import (
     is_kind_change,
     wait_warning,
 )
-from nyl.engine.removal.teardowns.deletions import Deletions
+from nyl.engine.removal.teardowns.deletions import DeletionResults
 from nyl.engine.rules.advice.next_steps import is_preview_step
 from nyl.engine.rules.recovery.conditions import preview_retry
 from nyl.engine.rules.recovery.steps import retry_command
@@ -44,20 +44,20 @@ lazy from nyl.units.remedies import remedy
 
 
 def deletion_warnings(
-    environment: str, deletions: Deletions, request: CommandLine | None = None
+    environment: str, deletions: DeletionResults, request: CommandLine | None = None
 ) -> tuple[Diagnostic, ...]:
     """Return a run's warnings about waiting deletions, in teardown order, and about remaining resources."""
     return (*waiting_warnings(environment, deletions, request), *_finished_deletion_warnings(environment, deletions))
 
 
 def waiting_warnings(
-    environment: str, deletions: Deletions, request: CommandLine | None = None
+    environment: str, deletions: DeletionResults, request: CommandLine | None = None
 ) -> tuple[Diagnostic, ...]:
     """Return the warnings and errors about the deletions that have not finished."""
     return (*_warnings_by_unit(environment, deletions, request), *preview_warnings(environment, deletions))
 
 
-def preview_warnings(environment: str, deletions: Deletions) -> Iterator[Diagnostic]:
+def preview_warnings(environment: str, deletions: DeletionResults) -> Iterator[Diagnostic]:
     """Warn about each unit whose teardown may start although previews still use it."""
     for unit, previews in deletions.record.previews.items():
         yield Diagnostic(
@@ -71,7 +71,9 @@ def preview_warnings(environment: str, deletions: Deletions) -> Iterator[Diagnos
         )
 
 
-def _warnings_by_unit(environment: str, deletions: Deletions, request: CommandLine | None) -> Iterator[Diagnostic]:
+def _warnings_by_unit(
+    environment: str, deletions: DeletionResults, request: CommandLine | None
+) -> Iterator[Diagnostic]:
     teardowns = deletions.record
     for name, decision in teardowns.decisions.items():
         document = teardowns.documents[name]
@@ -176,7 +178,9 @@ def _still_declared(environment: str, document: DesiredUnit, decision: TeardownD
     return Diagnostic(Code.TEARDOWN_CONTINUES, message, fix, Severity.WARNING, environment, unit)
 
 
-def _failed_before_start(environment: str, name: str, deletions: Deletions, request: CommandLine | None) -> Diagnostic:
+def _failed_before_start(
+    environment: str, name: str, deletions: DeletionResults, request: CommandLine | None
+) -> Diagnostic:
     """Warn about a teardown that failed before it destroyed anything, and is therefore still pending."""
     failure = deletions.failed_before_start[name]
     ended = deletions.outcome.ended[name]
@@ -223,7 +227,7 @@ def _withheld_variable(environment: str, unit: str, failure: Failed, request: Co
     return Diagnostic(Code.UNIT_FAILED, message, fix, Severity.WARNING, environment, unit)
 
 
-def _denied_by_policy(environment: str, unit: str, deletions: Deletions, error: str) -> Diagnostic:
+def _denied_by_policy(environment: str, unit: str, deletions: DeletionResults, error: str) -> Diagnostic:
     document = deletions.ledger.desired_of(unit)
     fix = "to tear the unit down, change the policy in a separate commit first"
     if document is not None and document.deletion is not None:
@@ -234,8 +238,8 @@ def _denied_by_policy(environment: str, unit: str, deletions: Deletions, error: 
     return Diagnostic(Code.POLICY_DENIED, message, fix, Severity.WARNING, environment, unit)
 
 
-def _finished_deletion_warnings(environment: str, deletions: Deletions) -> Iterator[Diagnostic]:
-    declared_kinds = deletions.marks.owned  # the kinds of the selected units, by name
+def _finished_deletion_warnings(environment: str, deletions: DeletionResults) -> Iterator[Diagnostic]:
+    declared_kinds = deletions.marks.declared_kinds  # the kinds of the selected units, by name
     for name, document in deletions.record.documents.items():
         if name in declared_kinds and is_kind_change(document) and _is_deletion_finished(deletions, name):
             is_retained = name in deletions.record.retained
@@ -246,7 +250,7 @@ def _finished_deletion_warnings(environment: str, deletions: Deletions) -> Itera
         yield _leftovers_warning(environment, name, leftovers)
 
 
-def _is_deletion_finished(deletions: Deletions, name: str) -> bool:
+def _is_deletion_finished(deletions: DeletionResults, name: str) -> bool:
     """Return whether a unit has left the state or is retained, so that another kind can take its name."""
     return name in deletions.ledger.dropped or name in deletions.record.retained
 

@@ -2,7 +2,7 @@
 
 An *agenda* is the scheduler's source of work. Suppose that `app` uses `db`, and that both are leaving:
 
-1. `ready` has `Teardowns` decide on both units, and returns `app`.
+1. `ready` has `DeletionCoordinator` decide on both units, and returns `app`.
 2. The scheduler calls `begin`, pushes a record of the start, and runs the teardown of `app`.
 3. `checkpoint` returns the result for the scheduler to push, and drops `app` from the *ledger*, the run's copy of
    nyl's state.
@@ -27,10 +27,10 @@ from nyl.engine.execution.scheduling.agenda import Ended, RunOutcome, Started, U
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.model.run_causes import RunCause, Trigger
 from nyl.engine.prepare.history.recorded_units import RecordedUnit
-from nyl.engine.removal.teardowns import results as teardown_results
+from nyl.engine.removal.teardowns import checkpoints
+from nyl.engine.removal.teardowns.coordinator import DeletionCoordinator
 from nyl.engine.removal.teardowns.decisions import broken_decision
 from nyl.engine.removal.teardowns.runner import TeardownRunner
-from nyl.engine.removal.teardowns.teardowns import Teardowns
 from nyl.engine.rules.executions.decision import Decision, DecisionStatus
 from nyl.engine.rules.plans.permissions import with_approval
 from nyl.engine.rules.removal import lifecycle
@@ -42,22 +42,22 @@ from nyl.units.outcomes import Failed, Removed
 
 
 class TeardownAgenda:
-    """Runs the teardowns that `teardowns` allows. In each method, `ended` has the units that have run in this run."""
+    """Runs the teardowns that `coordinator` allows. In each method, `ended` has the units that have run in this run."""
 
-    def __init__(self, teardowns: Teardowns, runner: TeardownRunner) -> None:
-        self.teardowns = teardowns
-        self.ledger = teardowns.ledger
+    def __init__(self, coordinator: DeletionCoordinator, runner: TeardownRunner) -> None:
+        self.coordinator = coordinator
+        self.ledger = coordinator.ledger
         self.runner = runner
-        self.record = teardowns.record
-        self._facts = teardowns.removals.facts
-        self._permissions = teardowns.checks.permissions
+        self.record = coordinator.record
+        self._facts = coordinator.removals.facts
+        self._permissions = coordinator.checks.permissions
         self._loaded: dict[str, RecordedUnit | NylError] = {}
         """Unit -> its driver and recorded files, or why they are unavailable."""
         self._claims_requested: set[str] = set()
 
     def total(self, ended: Collection[str]) -> int:
         """Return the number of leaving and finished units."""
-        return len({*self.teardowns.removals.leaving_units(self.ledger), *ended})
+        return len({*self.coordinator.removals.leaving_units(self.ledger), *ended})
 
     def done(self, ended: Collection[str]) -> int:
         """Return the number of finished units."""
@@ -65,10 +65,10 @@ class TeardownAgenda:
 
     def ready(self, ended: Collection[str]) -> list[str]:
         """Decide on every leaving unit, and return the teardowns that may start. Called while none is running."""
-        decisions = self.teardowns.decide_and_apply()
+        decisions = self.coordinator.decide_and_apply()
         # A unit that is still in use would not start if it were approved, so it must not stop a run with --fail-fast.
         unapproved = self._remaining_with(TeardownStatus.UNAPPROVED)
-        awaiting_approval = [name for name in unapproved if self.teardowns.check_consumers(name)]
+        awaiting_approval = [name for name in unapproved if self.coordinator.check_consumers(name)]
         if awaiting_approval and self._permissions.stops_at_waits:
             return []
         candidates = [name for name in self._remaining_with(TeardownStatus.READY) if name not in ended]
@@ -87,11 +87,11 @@ class TeardownAgenda:
         observed = self.ledger.observed_of(name)
         receipt = self.ledger.facts_of(name)
         allow_incomplete = self._permissions.allow_incomplete
-        options = teardown_results.driver_options(document, observed, allow_incomplete=allow_incomplete)
+        options = checkpoints.driver_options(document, observed, allow_incomplete=allow_incomplete)
         loaded = replace(
             recorded,
             is_partly_removed=lifecycle.is_partly_removed(document, observed),
-            present_day_directories=self.teardowns.decider.check_exclusions(document),  # already passed, and cached
+            present_day_directories=self.coordinator.decider.check_exclusions(document),  # already passed, and cached
         )
         # --shown limits a run to the plans that a person has seen. Any other teardown calls its driver only to report
         # its plan. It must stay pending, or the next run would continue it without --allow-teardown.
@@ -128,13 +128,13 @@ class TeardownAgenda:
         """
         unblocked = Unblocked()
         if name not in self.ledger.dropped:
-            needs_no_teardown = self.teardowns.decide_and_apply_one(name)
+            needs_no_teardown = self.coordinator.decide_and_apply_one(name)
             if not needs_no_teardown:
                 self._add_if_ready(name, unblocked)
                 return unblocked
-        for producer in self.teardowns.unblock_producers(name):
+        for producer in self.coordinator.unblock_producers(name):
             if self.record.effects[producer] is LeavingEffect.TEARDOWN:
-                self.teardowns.decide_and_apply_one(producer)
+                self.coordinator.decide_and_apply_one(producer)
                 self._add_if_ready(producer, unblocked)
             else:
                 # Do not retain or release the producer yet, because the run's next push may reveal a hold on it. The
@@ -166,7 +166,7 @@ class TeardownAgenda:
             # Loading files here would delay the push of a result, so such a unit is left to `ready`.
             if name in self._loaded and self._check_start(name):
                 unblocked.ready.append(name)
-        elif status is TeardownStatus.UNAPPROVED and self.teardowns.check_consumers(name):
+        elif status is TeardownStatus.UNAPPROVED and self.coordinator.check_consumers(name):
             unblocked.stops = self._permissions.stops_at_waits  # --fail-fast
 
     def _record_end(self, ended: Ended) -> Checkpoint:
@@ -178,9 +178,9 @@ class TeardownAgenda:
         if failed_before_start and not lifecycle.is_in_progress(document):
             # Nothing was destroyed. If it stayed in progress, the next run would continue it without --allow-teardown.
             self.ledger.apply(Edits({name: document}))
-            return teardown_results.unstarted_checkpoint(document, observed)
-        result = teardown_results.reclassify_failed_plan(ended, document, observed)
-        checkpoint = teardown_results.teardown_checkpoint(self._facts, result, observed)
+            return checkpoints.unstarted_checkpoint(document, observed)
+        result = checkpoints.reclassify_failed_plan(ended, document, observed)
+        checkpoint = checkpoints.teardown_checkpoint(self._facts, result, observed)
         self.record.documents[name] = ended.started.document
         return checkpoint
 
@@ -198,7 +198,7 @@ class TeardownAgenda:
         unstarted = [document for document in documents if not lifecycle.is_in_progress(document)]
         if unstarted:
             # The first lookup of any unit's consumers reads all other environments.
-            self.teardowns.checks.other_environments.consumers(unstarted[0].unit.name)
+            self.coordinator.checks.other_environments.consumers(unstarted[0].unit.name)
         commit = self._facts.source_commit
         units = (recorded.unit for recorded in self._loaded.values() if isinstance(recorded, RecordedUnit))
         runner.claims.preload(units, commit)
@@ -209,10 +209,10 @@ class TeardownAgenda:
         """Return whether a READY teardown may start. If it may not, record the reason."""
         error = self._check_files_and_claims(name)
         if error is not None:
-            self.record.errors[name] = teardown_results.with_source_fix(self.record.documents[name].unit, error)
+            self.record.errors[name] = checkpoints.with_source_fix(self.record.documents[name].unit, error)
             self.record.decisions[name] = broken_decision(error)
             return False
-        return self.teardowns.check_consumers(name)
+        return self.coordinator.check_consumers(name)
 
     def _check_files_and_claims(self, name: str) -> NylError | None:
         """Return why a unit's files are unavailable or its claims are refused. The claims are requested only once."""

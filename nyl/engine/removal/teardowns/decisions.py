@@ -34,8 +34,8 @@ from nyl.engine.model.results import LeavingEffect
 from nyl.engine.prepare.history.recorded_units import CurrentDirectory
 from nyl.engine.removal.consumers.readers import with_readers
 from nyl.engine.removal.teardowns.checks import TeardownChecks
+from nyl.engine.removal.teardowns.findings import RemovalFindings
 from nyl.engine.removal.teardowns.protection import Protection
-from nyl.engine.removal.teardowns.removals import Removals
 from nyl.engine.rules.plans.reviewed_plan import ReviewDecision
 from nyl.engine.rules.removal.lifecycle import is_in_progress, mark_retained
 from nyl.engine.rules.removal.teardown import (
@@ -80,7 +80,7 @@ class ConsumerCheck(Struct, frozen=True):
 
     refusal: TeardownDecision | None = None
     """HAS_DEPENDENTS, or None if the teardown may start."""
-    has_remaining_foreign_consumer: bool = False
+    is_used_elsewhere: bool = False
     """Whether the refusal is for a consumer that stays in another environment. Only --allow-dependents helps then."""
     overridden_consumers: tuple[str, ...] = ()
     """The consumers that --allow-dependents overrides, if the teardown is READY."""
@@ -91,7 +91,7 @@ class ConsumerCheck(Struct, frozen=True):
 class TeardownDecider:
     """Decides on the leaving units of one run."""
 
-    def __init__(self, removals: Removals, checks: TeardownChecks, ledger: Ledger) -> None:
+    def __init__(self, removals: RemovalFindings, checks: TeardownChecks, ledger: Ledger) -> None:
         self._removals = removals
         self._checks = checks
         self._ledger = ledger
@@ -146,13 +146,13 @@ class TeardownDecider:
             return ConsumerCheck()
         other_environments = self._checks.other_environments
         local = protection.local_consumers(document)
-        foreign = protection.foreign_consumers(document)
+        foreign = protection.consumers_elsewhere(document)
         # The state lists the recorded consumers. Add those whose files in the source refer to the unit.
         consumers = with_readers((*local, *foreign), protection.readers(document))
         if consumers and not self._checks.permissions.allow_dependents:
             has_remaining = any(map(other_environments.remains, foreign))
             refusal = block_for_dependents(decision, document, consumers)
-            return ConsumerCheck(refusal, has_remaining_foreign_consumer=has_remaining)
+            return ConsumerCheck(refusal, is_used_elsewhere=has_remaining)
         overridden = tuple(map(str, consumers)) if decision.status is TeardownStatus.READY else ()
         return ConsumerCheck(overridden_consumers=overridden, previews=other_environments.previews(document.unit.name))
 
@@ -172,7 +172,7 @@ class TeardownDecider:
             # If this run has planned the teardown and got another digest than the approved one, this is that digest.
             unapproved_digest=self._ledger.unapproved_digests.get(name),
             review=self._review(unit),
-            declared=self._removals.owned.get(name) == (document.unit.api_version, document.unit.kind),
+            declared=self._removals.declared_kinds.get(name) == (document.unit.api_version, document.unit.kind),
             # A script that never succeeded is torn down only on request, but a preview has no operator to request it.
             unproven=not self._removals.drivers.is_preview and is_unproven(document, observed),
             protected_producers=protection.protectors.producers_of.get(name, ()),

@@ -12,7 +12,7 @@ from nyl.engine.prepare.states.states import States
 from nyl.engine.removal.consumers.other_environments import OtherEnvironments
 from nyl.engine.removal.consumers.readers import declared_readers
 from nyl.engine.removal.teardowns.checks import ReviewDeletion, TeardownChecks, exclusion_check
-from nyl.engine.removal.teardowns.removals import Removals
+from nyl.engine.removal.teardowns.findings import RemovalFindings
 from nyl.engine.resolution.resolver import Resolver
 from nyl.engine.rules.executions.decision import DecisionStatus
 from nyl.engine.rules.removal.teardown import TeardownPermissions
@@ -26,7 +26,7 @@ def declared_checks(
     states: States,
     prepared: PreparedEnvironment,
     resolver: Resolver,
-    removals: Removals,
+    removals: RemovalFindings,
     *,
     permissions: TeardownPermissions,
     review: ReviewDeletion | None,
@@ -47,7 +47,9 @@ def declared_checks(
     )
 
 
-def _commits_with_exclusions(workspace: Workspace, prepared: PreparedEnvironment, removals: Removals) -> list[str]:
+def _commits_with_exclusions(
+    workspace: Workspace, prepared: PreparedEnvironment, removals: RemovalFindings
+) -> list[str]:
     # A rollback's commit lacks the newer units that it removes, so read their exclusions from the checked-out commit.
     if removals.rolled_back and workspace.head is not None:
         return [prepared.source.commit, workspace.head]

@@ -6,7 +6,8 @@ Retain nor a teardown, such as a migration, is normally released. It becomes a *
 * A hotfix branched off before the unit was added. No commit has removed the unit, so a later one may declare it again.
 * The unit has `forwardOnly`, which makes a rollback skip it. nyl needs the receipt to recognize an older commit.
 
-`owned` and `declared_kinds` map unit names to a `Kind`, which is `(api_version, kind)`. `owned` has the units that the
+`declared_kinds` and `declared_kinds` map unit names to a `Kind`, which is `(api_version, kind)`. `declared_kinds` has
+the units that the
 environment selects. `drivers.tears_down` returns whether a unit's driver supports a teardown.
 """
 
@@ -20,7 +21,7 @@ from nyl.state.model.documents import DeletionReason, DesiredUnit, LifecycleStat
 _TEARDOWN_ALL = DeletionReason.DECOMMISSION
 
 
-def is_marked_for_deletion(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
+def is_marked_for_deletion(document: DesiredUnit, declared_kinds: Mapping[str, Kind]) -> bool:
     """Return whether a deployed unit is marked for deletion, or would be if it were not held."""
     unit = document.unit
     if unit.uid is None or is_tombstone(document):  # A unit without a uid has never run, or was torn down.
@@ -30,7 +31,7 @@ def is_marked_for_deletion(document: DesiredUnit, owned: Mapping[str, Kind]) -> 
     # A hold pauses a deletion without cancelling it.
     if document.deletion is not None:
         return True
-    return owned.get(unit.name) != (unit.api_version, unit.kind)  # The unit was removed or changed its kind.
+    return declared_kinds.get(unit.name) != (unit.api_version, unit.kind)  # The unit was removed or changed its kind.
 
 
 def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None, drivers: RecordedDrivers) -> bool:

@@ -1,7 +1,8 @@
 """Collect what a run did with the units that leave its environment, or that a person tears down.
 
 Suppose that a commit removes `db`. After the teardown, nyl's state has no document of `db`, but the run must still
-report it. `Deletions` therefore has a field for each of the run's steps. A plan and `nyl status` get it from a dry run.
+report it. `DeletionResults` therefore has a field for each of the run's steps. A plan and `nyl status` get it from a
+dry run.
 
 1. `removals`: the run marks `db` as leaving. If `db` is *undeployed* (its `uid` is None), the run drops it instead.
 2. `record`: the run copies the unit's documents, and makes the *decision* to tear it down, retain it or release it.
@@ -15,9 +16,9 @@ from msgspec import Struct
 
 from nyl.engine.execution.scheduling.agenda import RunOutcome
 from nyl.engine.model.results import LeavingEffect
-from nyl.engine.removal.teardowns.leaving import Marks
+from nyl.engine.removal.teardowns.findings import RemovalFindings
+from nyl.engine.removal.teardowns.marking import Marks
 from nyl.engine.removal.teardowns.record import TeardownRecord, remaining_resources
-from nyl.engine.removal.teardowns.removals import Removals
 from nyl.engine.rules.executions.holds import HeldDeclaration, describe_held_unit, with_pending
 from nyl.engine.rules.removal.declarations import spared_since
 from nyl.engine.rules.removal.lifecycle import LifecycleChange, is_in_progress, is_requested_or_started, is_tombstone
@@ -29,30 +30,30 @@ from nyl.units.outcomes import Failed
 HELD_DETAIL = "its deletion waits until the hold is lifted"
 
 
-class Deletions(Struct, frozen=True, dict=True):
+class DeletionResults(Struct, frozen=True, dict=True):
     """The results of each step of a run's deletions."""
 
     ledger: Ledger
     """The state before the run (`snapshot`), the run's changes, and those of dead runs (`takeover`)."""
-    removals: Removals
+    removals: RemovalFindings
     record: TeardownRecord
     outcome: RunOutcome
 
     @property
     def marks(self) -> Marks:
-        """The units that left or returned. `marks.owned` maps each selected unit to its `(api_version, kind)`."""
+        """The units that left or returned. `marks.kinds` maps a unit to its `(api_version, kind)`."""
         return self.removals.marks
 
     def decided(self) -> Iterator[str]:
         """Yield the units that have a decision, like `db`, except held units that the environment still selects."""
         for name, decision in self.record.decisions.items():
-            if decision.status is not TeardownStatus.HELD or not self.is_selected(name):
+            if decision.status is not TeardownStatus.HELD or not self.is_declared(name):
                 yield name
 
     def tombstones_and_holds(self) -> Iterator[tuple[str, DesiredUnit]]:
         """Yield the unselected units that stay in the state without a decision: tombstones and undeployed held ones."""
         for name, document in sorted(self.ledger.documents.items()):
-            if name in self.record.decisions or self.is_selected(name):
+            if name in self.record.decisions or self.is_declared(name):
                 continue
             is_held_and_undeployed = document.lifecycle is LifecycleState.HELD and document.unit.uid is None
             if is_held_and_undeployed or is_tombstone(document):
@@ -60,15 +61,15 @@ class Deletions(Struct, frozen=True, dict=True):
 
     def left_undeployed(self) -> tuple[str, ...]:
         """Return the undeployed units that left and are not held. The run deletes their documents in step 1."""
-        return tuple(name for name in self.marks.having(LifecycleChange.DROPPED) if not self.is_selected(name))
+        return tuple(name for name in self.marks.having(LifecycleChange.DROPPED) if not self.is_declared(name))
 
     def released_tombstones(self) -> tuple[str, ...]:
         """Return the tombstones that are released because their name is declared again with another kind."""
         return self.marks.having(LifecycleChange.RELEASED)
 
-    def is_selected(self, name: str) -> bool:
+    def is_declared(self, name: str) -> bool:
         """Return whether the environment selects a unit with this name."""
-        return name in self.marks.owned
+        return name in self.marks.declared_kinds
 
     def has_just_left(self, name: str) -> bool:
         """Return whether this run, and not an earlier one, has recorded a unit as leaving."""
@@ -85,7 +86,7 @@ class Deletions(Struct, frozen=True, dict=True):
             return False
         if not is_requested_or_started(document):
             return False
-        return self.marks.owned.get(name) == (document.unit.api_version, document.unit.kind)
+        return self.marks.declared_kinds.get(name) == (document.unit.api_version, document.unit.kind)
 
     def effect_of(self, document: DesiredUnit) -> LeavingEffect:
         """Return whether a leaving unit is torn down, retained or released."""
@@ -101,7 +102,7 @@ class Deletions(Struct, frozen=True, dict=True):
 
     def _held_document(self, name: str) -> DesiredUnit | None:
         document = self.ledger.desired_of(name)
-        declared_kind = self.marks.owned.get(name)
+        declared_kind = self.marks.declared_kinds.get(name)
         if document is None or declared_kind == (document.unit.api_version, document.unit.kind):
             return document
         # The unit was removed or changed its kind. Record that in a copy, from which `describe_held_unit` reads it.

@@ -10,7 +10,8 @@ indirect, as in this chain, where tearing down `server` would destroy the data:
 Retain makes `data` *persistent*, like a tombstone with resources. `ready` is a *pass-through* unit. It protects no
 producer itself, but `data` protects `server` through it; see `rules/removal/retention.py`.
 
-`local_consumers`, `foreign_consumers` and `readers` list the units that stop a teardown: in this environment, in other
+`local_consumers`, `consumers_elsewhere` and `readers` list the units that stop a teardown: in this environment, in
+other
 environments, and in the source. If `ready` is released first, `pass_on_producers` keeps `data` connected to `server`.
 
 A `Protection` reads the *ledger*, the run's copy of nyl's state, and changes nothing there.
@@ -22,8 +23,8 @@ from nyl.engine.model.results import LeavingEffect
 from nyl.engine.model.teardown_blockers import Consumer
 from nyl.engine.removal.teardowns.checks import TeardownChecks
 from nyl.engine.removal.teardowns.deletion_marks import keeps_only_receipt, may_be_recreated
+from nyl.engine.removal.teardowns.findings import RemovalFindings
 from nyl.engine.removal.teardowns.protectors import find_protectors
-from nyl.engine.removal.teardowns.removals import Removals
 from nyl.engine.rules.removal.lifecycle import is_tombstone
 from nyl.engine.rules.removal.retention import Retention
 from nyl.engine.rules.removal.teardown_order import LeavingGraph, ProducersByUnit, teardown_order
@@ -41,13 +42,13 @@ class Protection:
 
     def __init__(
         self,
-        removals: Removals,
+        removals: RemovalFindings,
         checks: TeardownChecks,
         ledger: Ledger,
         producers: ProducersByUnit,
         effects: Mapping[str, LeavingEffect],
     ) -> None:
-        self._owned = removals.owned
+        self._declared_kinds = removals.declared_kinds
         self._drivers = removals.drivers
         self._checks = checks
         self._ledger = ledger
@@ -84,7 +85,7 @@ class Protection:
         """Return the recorded units of this environment that use a unit, are not leaving, and may have resources."""
         name = document.unit.name
         # A unit is created again after its teardown if it is still declared, as in `nyl teardown --unit`.
-        is_recreated = may_be_recreated(document, self._owned)
+        is_recreated = may_be_recreated(document, self._declared_kinds)
         leaving_protectors = self.protectors.producers_of.keys()  # They leave, but keep their records.
         found = []
         for consumer_name in sorted(self.graph.consumers[name] - self.graph.leaving):
@@ -105,12 +106,12 @@ class Protection:
             found.append(Consumer(consumer.unit.name))
         return found
 
-    def foreign_consumers(self, document: DesiredUnit) -> list[Consumer]:
+    def consumers_elsewhere(self, document: DesiredUnit) -> list[Consumer]:
         """Return a unit's consumers in other environments, including persistent ones behind a pass-through unit."""
         name = document.unit.name
         other_environments = self._checks.other_environments
         found = list(other_environments.consumers(name))
-        is_recreated = may_be_recreated(document, self._owned)
+        is_recreated = may_be_recreated(document, self._declared_kinds)
         reachable = self._retention.reachable_via_pass_through(name, self.graph.consumers)
         for pass_through in sorted(filter(self._retention.is_pass_through, reachable)):
             for consumer in other_environments.persistent_consumers(pass_through, self._drivers):

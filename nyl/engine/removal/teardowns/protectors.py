@@ -67,24 +67,24 @@ def find_protectors(
         local_links |= pass_through & retention.reachable_via_pass_through(name, producers)
 
     # Both groups also protect a foreign `server`, which its environment could tear down once they are released.
-    foreign_producers = {}
+    producers_elsewhere = {}
     if not allow_dependents:
         for name in retained | local_links:
-            foreign_producers[name] = other_environments.producers(documents[name], ledger.observed_of(name))
+            producers_elsewhere[name] = other_environments.producers(documents[name], ledger.observed_of(name))
 
     # Third, the pass-through units that link a foreign `data` to a `server` in this environment.
-    foreign_links = _links_to_foreign_consumers(other_environments, retention, producers, pass_through, torn_down)
+    links_elsewhere = _links_to_consumers_elsewhere(other_environments, retention, producers, pass_through, torn_down)
 
     # A candidate stays only if one of its producers is to be torn down, is foreign, or has to stay itself.
-    candidates = (retained | local_links | foreign_links) - torn_down
-    producers_of = protecting_units(producers, reversed(consumers_first), candidates, torn_down, foreign_producers)
+    candidates = (retained | local_links | links_elsewhere) - torn_down
+    producers_of = protecting_units(producers, reversed(consumers_first), candidates, torn_down, producers_elsewhere)
     if allow_dependents:
         return Protectors(producers_of, retained_consumers_of={})
     with_resources = {name: each for name, each in producers_of.items() if not retention.is_pass_through(name)}
     return Protectors(producers_of, retained_consumers_of=needed_producers(producers, with_resources))
 
 
-def _links_to_foreign_consumers(
+def _links_to_consumers_elsewhere(
     other_environments: OtherEnvironments,
     retention: Retention,
     producers: ProducersByUnit,

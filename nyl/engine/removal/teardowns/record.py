@@ -30,7 +30,7 @@ class TeardownRecord(Struct):
     errors: dict[str, NylError] = {}
     doubtful: dict[str, NylError] = {}
     """A preview's script that is neither torn down nor released -> its error; see `previews.py`."""
-    kept_for_foreign_consumer: set[str] = field(default_factory=set)
+    used_elsewhere: set[str] = field(default_factory=set)
     """Units with a consumer that stays in another environment. Their warning suggests --allow-dependents."""
     never_ran: set[str] = field(default_factory=set)
     """Units that were dropped without a teardown."""

@@ -7,7 +7,7 @@ For `nyl teardown -e dev --unit db`, the caller takes these steps:
 3. `decide_requests` returns the edits that mark `db` for its teardown, which the caller applies to the ledger.
 4. With --all instead of --unit, `hold_undeployed_units` returns the edits that hold the units that never ran.
 
-A `Teardowns` then decides whether each teardown may start.
+A `DeletionCoordinator` then decides whether each teardown may start.
 """
 
 from collections.abc import Set
@@ -25,11 +25,11 @@ from nyl.engine.prepare.states.states import States
 from nyl.engine.removal.consumers.other_environments import OtherEnvironments
 from nyl.engine.removal.evidence.requested_checks import commits_for_exclusions, find_protected_units
 from nyl.engine.removal.teardowns.checks import TeardownChecks, exclusion_check
-from nyl.engine.removal.teardowns.leaving import mark_for_request
-from nyl.engine.removal.teardowns.removals import Removals, recorded_drivers
+from nyl.engine.removal.teardowns.findings import RemovalFindings, recorded_drivers
+from nyl.engine.removal.teardowns.marking import mark_for_request
 from nyl.engine.removal.teardowns.runner import TeardownRunner
 from nyl.engine.rules.executions.holds import DeclaredKinds, hold_unrecorded_unit
-from nyl.engine.rules.removal.lifecycle import owned_kinds
+from nyl.engine.rules.removal.lifecycle import declared_kinds_in
 from nyl.engine.rules.removal.requested_teardowns import TeardownOptions, unknown_units
 from nyl.engine.rules.removal.teardown import TeardownPermissions
 from nyl.engine.rules.runs.ledger import Edits, Ledger
@@ -52,18 +52,20 @@ def requested_units(ledger: Ledger, named: frozenset[str] | None) -> frozenset[s
 
 def requested_removals(
     facts: RunFacts, ledger: Ledger, environment: Environment, recorded: RecordedUnits, options: TeardownOptions
-) -> Removals:
+) -> RemovalFindings:
     """Return the removals of `nyl teardown`. With --all, this reads the source, and may raise NylError."""
     workspace = recorded.workspace
     drivers = recorded_drivers(workspace, environment.name)
-    owned = owned_kinds(ledger.documents)
+    declared_kinds = declared_kinds_in(ledger.documents)
     if not options.everything:
-        return Removals(facts, drivers, owned)
+        return RemovalFindings(facts, drivers, declared_kinds)
     # --all skips `db` if it has Retain, or if it is a script that shares its resources with a unit that stays.
     protected = find_protected_units(workspace, environment, ledger, drivers, recorded.source_commit)
     # Treat those scripts as no longer declared, because the teardown of a removed script stops for shared resources.
-    owned = {name: kind for name, kind in owned.items() if name not in protected.twins}
-    return Removals(facts, replace(drivers, policies=protected.policies), owned, look_alikes=protected.twins)
+    declared_kinds = {name: kind for name, kind in declared_kinds.items() if name not in protected.twins}
+    return RemovalFindings(
+        facts, replace(drivers, policies=protected.policies), declared_kinds, similar_units=protected.twins
+    )
 
 
 def checks_for_request(
@@ -89,11 +91,11 @@ def checks_for_request(
     )
 
 
-def decide_requests(removals: Removals, ledger: Ledger, units: Set[str], options: TeardownOptions) -> Edits:
+def decide_requests(removals: RemovalFindings, ledger: Ledger, units: Set[str], options: TeardownOptions) -> Edits:
     """Return the edits that mark the recorded ones among `units`. Raises NYL-TEARDOWN-UNSUPPORTED."""
     edited = {}
     for name in sorted(units & ledger.documents.keys()):
-        document = mark_for_request(ledger, name, options, removals.drivers, removals.look_alikes.get(name))
+        document = mark_for_request(ledger, name, options, removals.drivers, removals.similar_units.get(name))
         needs_teardown = document.deletion is not None and document.deletion.intent is DeletionIntent.TEARDOWN
         # A request overrides the deletion policy, so it would even send a unit without a teardown to its driver.
         if needs_teardown and not removals.drivers.tears_down(document):

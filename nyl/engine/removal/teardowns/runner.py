@@ -9,7 +9,7 @@ from nyl.core.sentences import CommandLine
 from nyl.engine.execution.claims.guard import ClaimGuard
 from nyl.engine.execution.claims.successors import FindClaims
 from nyl.engine.prepare.history.recorded_units import RecordedUnit
-from nyl.engine.removal.teardowns.removals import Removals
+from nyl.engine.removal.teardowns.findings import RemovalFindings
 from nyl.engine.rules.plans.permissions import Permission
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.state.model.documents import DesiredUnit
@@ -42,7 +42,7 @@ class TeardownRunner(Struct, frozen=True):
 
 def teardown_runner(
     executor: UnitExecutor,
-    removals: Removals,
+    removals: RemovalFindings,
     ledger: Ledger,
     *,
     rerun_if_incomplete: CommandLine | None,

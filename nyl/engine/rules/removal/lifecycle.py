@@ -52,8 +52,8 @@ class LifecycleChange(Enum):
     """The unit left the ownership set; its deletion begins."""
     KIND_CHANGED = "kind-changed"
     """The name is now declared with another kind; its deletion begins."""
-    SUCCESSOR_CHANGED = "successor-changed"
-    """The unit is still being deleted, but `with_successor` has changed which unit appears to replace it."""
+    TWIN_CHANGED = "twin-changed"
+    """The unit is still being deleted, but `with_twin` has changed which unit appears to replace it."""
     RETURNED = "returned"
     """The unit is declared again before its teardown started."""
     ADOPTED = "adopted"
@@ -163,7 +163,7 @@ def is_decommissioned(document: DesiredUnit) -> bool:
     return document.deletion is not None and document.deletion.reason is DeletionReason.DECOMMISSION
 
 
-def with_successor(transition: LifecycleTransition, successor: str | None) -> LifecycleTransition:
+def with_twin(transition: LifecycleTransition, successor: str | None) -> LifecycleTransition:
     """Add a *successor* to a transition: a declared unit that appears to manage the leaving unit's resources.
 
     Suppose that `db` is renamed to `store` without `movedFrom`. The teardown of `db` would destroy the resources of
@@ -174,11 +174,11 @@ def with_successor(transition: LifecycleTransition, successor: str | None) -> Li
         return transition
     if document.deletion is None or document.deletion.successor == successor:
         return transition
-    change = LifecycleChange.SUCCESSOR_CHANGED if transition.change is LifecycleChange.KEPT else transition.change
+    change = LifecycleChange.TWIN_CHANGED if transition.change is LifecycleChange.KEPT else transition.change
     return LifecycleTransition(change, replace(document, deletion=replace(document.deletion, successor=successor)))
 
 
-def successor_of(document: DesiredUnit) -> str | None:
+def twin_of(document: DesiredUnit) -> str | None:
     """Return the recorded successor, unless the teardown was requested or has started anyway."""
     return document.deletion.successor if document.deletion and not is_requested_or_started(document) else None
 
@@ -294,7 +294,7 @@ def mark_active(document: DesiredUnit) -> DesiredUnit:
     return replace(document, lifecycle=LifecycleState.ACTIVE, deletion=None, hold=None, twin=None, spared_since=None)
 
 
-def is_owned(document: DesiredUnit) -> bool:
+def is_recorded_as_declared(document: DesiredUnit) -> bool:
     """Return whether a document records the unit as one that the environment still declares."""
     hold = document.hold
     deletion = document.deletion
@@ -312,6 +312,8 @@ def is_owned(document: DesiredUnit) -> bool:
     return deletion.reason is DeletionReason.REPLACE or deletion.hold
 
 
-def owned_kinds(recorded: Mapping[str, DesiredUnit]) -> dict[str, Kind]:
+def declared_kinds_in(recorded: Mapping[str, DesiredUnit]) -> dict[str, Kind]:
     """Derive the ownership set and its kinds from recorded documents."""
-    return {name: (doc.unit.api_version, doc.unit.kind) for name, doc in recorded.items() if is_owned(doc)}
+    return {
+        name: (doc.unit.api_version, doc.unit.kind) for name, doc in recorded.items() if is_recorded_as_declared(doc)
+    }

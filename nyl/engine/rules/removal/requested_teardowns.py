@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
-from nyl.engine.rules.removal.lifecycle import is_owned, is_requested_or_started
+from nyl.engine.rules.removal.lifecycle import is_recorded_as_declared, is_requested_or_started
 from nyl.engine.rules.removal.teardown import TeardownDecision, TeardownStatus
 from nyl.engine.rules.resources.attempts import is_unproven, may_exist
 from nyl.state.model.documents import (
@@ -123,7 +123,7 @@ def _with_hold_only(document: DesiredUnit, options: TeardownOptions) -> DesiredU
 
 def _requested_deletion(document: DesiredUnit, options: TeardownOptions, effect: LeavingEffect) -> Deletion:
     previous = document.deletion
-    is_declared = is_owned(document)
+    is_declared = is_recorded_as_declared(document)
     kind_changed = previous is not None and previous.reason is DeletionReason.KIND_CHANGE
     # After a kind change, this unit is no longer declared, but a new one has its name. --all must hold that one too.
     would_be_recreated = is_declared or kind_changed

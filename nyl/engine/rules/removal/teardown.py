@@ -33,7 +33,7 @@ from nyl.engine.rules.removal.lifecycle import (
     is_in_progress,
     is_interrupted,
     is_requested_or_started,
-    successor_of,
+    twin_of,
     was_removed_by_source,
 )
 from nyl.engine.rules.resources.attempts import why_unproven
@@ -301,7 +301,7 @@ def _unapproved(stop: Stop) -> TeardownDecision:
 
 def _needs_request(facts: TeardownFacts) -> TeardownDecision | None:
     """Return UNREQUESTED if the teardown may delete resources that are not the unit's own, or was interrupted."""
-    if successor := successor_of(facts.document):  # such as the same unit under a new name
+    if successor := twin_of(facts.document):  # such as the same unit under a new name
         reason = f"{successor} appears to manage the same resources"
         return TeardownDecision(TeardownStatus.UNREQUESTED, reason, cause=Cause.SHARED_RESOURCES)
     unit = facts.document.unit

@@ -53,7 +53,7 @@ def conclude(estate: Estate, *names: str, outcome: Any = REMOVED, ledger: Ledger
         run.ended[name] = Ended(agenda.begin(name), outcome, NOW, NOW, 0)
         ledger.apply(Edits({name: run.ended[name].started.document}))
         ledger.apply(Edits(results={name: agenda.checkpoint(run.ended[name])}))
-    return TeardownConclusion(FACTS, ledger, run, agenda.teardowns.deletions(run), frozenset(names), REQUEST)
+    return TeardownConclusion(FACTS, ledger, run, agenda.coordinator.deletions(run), frozenset(names), REQUEST)
 
 
 def rows(report: TeardownConclusion | EnvironmentReport) -> list[tuple[str, str]]:

@@ -6,7 +6,7 @@ from nyl.core.structs import replace
 from nyl.engine.prepare.environments.environment import PreparedEnvironment, RenderedEnvironment
 from nyl.engine.prepare.repository.sources import Source
 from nyl.engine.prepare.units.units import CheckedUnit
-from nyl.engine.removal.evidence.look_alikes import LookAlike
+from nyl.engine.removal.evidence.similar_units import SimilarUnit
 from nyl.engine.removal.evidence.twins import TwinSearch, find_twins, surviving_twins
 from nyl.engine.removal.reports.rename_warnings import is_guess
 from nyl.engine.rules.recovery.takeover import Takeover
@@ -18,7 +18,7 @@ from tests.engine.builders import EARLIER, HOLD, S, desired, observed, output, r
 from tests.engine.commits import Commits, applied, at_commit, script, tofu
 from tests.engine.rules.tables import OMISSION, REQUESTED, table, with_identity
 
-TWIN = LookAlike(unit("db"), True)
+TWIN = SimilarUnit(unit("db"), True)
 DB, USES_DB = desired("db"), {"dependsOn": ["db"]}
 RETAIN = {"deletionPolicy": "Retain"}
 HELD, RETAINED = LifecycleState.HELD, LifecycleState.RETAINED
@@ -35,13 +35,13 @@ def commits(tmp_path_factory):
         "recorded": (TWIN, [DB], False),
         "held": (TWIN, [desired("db", lifecycle=HELD)], True),
         "retained": (TWIN, [desired("db", resolved_spec=RETAIN)], True),
-        "in another environment": (LookAlike(unit("db"), True, "prod"), [DB], True),
+        "in another environment": (SimilarUnit(unit("db"), True, "prod"), [DB], True),
         "used by a leaving unit": (TWIN, [DB, desired("app", spec=USES_DB)], False),
         "used by a held unit": (TWIN, [DB, desired("app", spec=USES_DB, lifecycle=HELD)], True),
         "used by a retained unit": (TWIN, [DB, desired("app", spec=USES_DB, resolved_spec=RETAIN)], True),
         "used by a tombstone": (TWIN, [DB, desired("app", spec=USES_DB, lifecycle=RETAINED)], True),
         "only declared": (TWIN, [], False),
-        "only declared, with Retain": (LookAlike(unit("db", deletion_policy=DeletionPolicy.RETAIN), True), [], True),
+        "only declared, with Retain": (SimilarUnit(unit("db", deletion_policy=DeletionPolicy.RETAIN), True), [], True),
     },
 )
 def test_a_twin_survives_a_decommission_unless_it_is_torn_down_too(commits, twin, recorded, survives):
@@ -66,7 +66,7 @@ def ledger_of(commits, recorded, before):
     return Ledger(snapshot(*at_commit(commit, recorded), environment_record=record), lambda *_: {})
 
 
-def look_alikes(commits, ledger, source, history=None):
+def similar_units(commits, ledger, source, history=None):
     """Return the look-alikes at a commit that declares `source`. One that shares no resources ends with `?`."""
     commit = commits.of(source)
     where = commits.checkout(commit)
@@ -81,7 +81,7 @@ def look_alikes(commits, ledger, source, history=None):
     )
     found = find_twins(where, prepared, ledger, history)
     ledger.apply(found.edits)
-    return {name: each.address + ("" if each.shares_resources else "?") for name, each in found.look_alikes.items()}
+    return {name: each.address + ("" if each.shares_resources else "?") for name, each in found.similar_units.items()}
 
 
 OLD = applied("old", DOWN)
@@ -112,7 +112,7 @@ ELSEWHERE = script(command=["./other.sh"], workingDir="web")
 )
 def test_a_script_whose_teardown_has_become_equal_is_a_twin(commits, before, source, twin):
     ledger = ledger_of(commits, [OLD], before)
-    assert look_alikes(commits, ledger, source).get("old") == twin
+    assert similar_units(commits, ledger, source).get("old") == twin
     assert {name: each.twin for name, each in ledger.changed_documents.items()} == ({"old": twin} if twin else {})
 
 
@@ -126,20 +126,20 @@ def test_a_script_whose_teardown_has_become_equal_is_a_twin(commits, before, sou
 )
 def test_a_recorded_script_is_compared_with_the_teardown_that_it_last_applied(commits, recorded, address, twin):
     ledger = ledger_of(commits, [OLD, recorded], {**ONLY_OLD, address: OTHER})
-    assert look_alikes(commits, ledger, {address: OTHER}).get("old") == twin
+    assert similar_units(commits, ledger, {address: OTHER}).get("old") == twin
 
 
 @table("deletion, twin", {"its deletion is not recorded": (None, "new"), "its deletion is recorded": (OMISSION, None)})
 def test_a_script_that_entered_while_the_leaving_one_was_held_is_a_twin(commits, deletion, twin):
     old = applied("old", DOWN, source_commit=commits.of(ONLY_OLD), deletion=deletion)
     ledger = ledger_of(commits, [old, applied("new", OTHER)], {"new": OTHER})
-    assert look_alikes(commits, ledger, {"new": OTHER}).get("old") == twin
+    assert similar_units(commits, ledger, {"new": OTHER}).get("old") == twin
 
 
 def test_a_script_that_entered_while_both_were_declared_is_no_twin(commits):
     old = applied("old", DOWN, source_commit=commits.of(ONLY_OLD))
     ledger = ledger_of(commits, [old], {**ONLY_OLD, "new": OTHER})
-    assert look_alikes(commits, ledger, {"new": OTHER}) == {}
+    assert similar_units(commits, ledger, {"new": OTHER}) == {}
 
 
 def test_a_script_that_entered_after_a_killed_first_run_is_a_twin(commits):
@@ -147,11 +147,11 @@ def test_a_script_that_entered_after_a_killed_first_run_is_a_twin(commits):
     killed = run_ref()
     record = replace(killed.record, source_commit=commits.of(ONLY_OLD))
     ledger = replace(ledger, takeover=Takeover(runs={EARLIER: replace(killed, record=record)}))
-    assert look_alikes(commits, ledger, {"new": ELSEWHERE}) == {"old": "new"}
+    assert similar_units(commits, ledger, {"new": ELSEWHERE}) == {"old": "new"}
 
 
 def test_any_script_may_be_new_if_the_recorded_commit_is_gone(commits):
-    assert look_alikes(commits, ledger_of(commits, [OLD], S), {"prod/new": ELSEWHERE}) == {"old": "prod/new"}
+    assert similar_units(commits, ledger_of(commits, [OLD], S), {"prod/new": ELSEWHERE}) == {"old": "prod/new"}
 
 
 @table(
@@ -163,7 +163,7 @@ def test_any_script_may_be_new_if_the_recorded_commit_is_gone(commits):
     },
 )
 def test_a_script_that_is_not_torn_down_unasked_has_no_twin(commits, old):
-    assert look_alikes(commits, ledger_of(commits, [old], ONLY_OLD), {"new": OTHER}) == {}
+    assert similar_units(commits, ledger_of(commits, [old], ONLY_OLD), {"new": OTHER}) == {}
 
 
 @table(
@@ -178,7 +178,7 @@ def test_a_script_that_is_not_torn_down_unasked_has_no_twin(commits, old):
 def test_claims_settle_whether_two_scripts_are_twins(commits, claims, fields, twin):
     old, new = script(claims=["x"]), script(claims=claims)
     ledger = ledger_of(commits, [applied("old", old, **fields), applied("new", new)], {"old": old, "new": new})
-    assert look_alikes(commits, ledger, {"new": new}).get("old") == twin
+    assert similar_units(commits, ledger, {"new": new}).get("old") == twin
 
 
 @table(
@@ -195,7 +195,7 @@ def test_claims_settle_whether_two_scripts_are_twins(commits, claims, fields, tw
 def test_a_recorded_twin_counts_while_it_remains(commits, fields, source, twin):
     held = applied("held", UNRELATED, lifecycle=HELD, hold=HOLD)
     ledger = ledger_of(commits, [applied("old", DOWN, **fields), held, applied("new", UNRELATED)], source)
-    assert look_alikes(commits, ledger, source).get("old") == twin
+    assert similar_units(commits, ledger, source).get("old") == twin
 
 
 def keeping(*producers):
@@ -221,7 +221,7 @@ WEB = applied("web", OTHER, ID)
 )
 def test_a_remaining_script_with_the_same_teardown_and_outputs_is_a_twin(commits, others, source, twin):
     ledger = ledger_of(commits, [applied("old", DOWN, ID), *others], {**ONLY_OLD, "web": OTHER})
-    assert look_alikes(commits, ledger, source).get("old") == twin
+    assert similar_units(commits, ledger, source).get("old") == twin
 
 
 NAMED = script(command=["./up.sh", "$NYL_UNIT"], teardown=["./down.sh", "$NYL_UNIT"])
@@ -230,12 +230,12 @@ NAMED = script(command=["./up.sh", "$NYL_UNIT"], teardown=["./down.sh", "$NYL_UN
 @table("spec, outputs", {"no outputs": (DOWN, None), "both steps read the unit's name": (NAMED, ID)})
 def test_equal_scripts_that_ran_side_by_side_are_otherwise_separate(commits, spec, outputs):
     recorded = [applied("old", spec, outputs), applied("web", spec, outputs)]
-    assert look_alikes(commits, ledger_of(commits, recorded, {"old": spec, "web": spec}), {"web": spec}) == {}
+    assert similar_units(commits, ledger_of(commits, recorded, {"old": spec, "web": spec}), {"web": spec}) == {}
 
 
 def test_a_held_script_is_not_its_own_twin(commits):
     ledger = ledger_of(commits, [applied("old", DOWN, ID, lifecycle=HELD, hold=HOLD)], ONLY_OLD)
-    assert look_alikes(commits, ledger, {}) == {}
+    assert similar_units(commits, ledger, {}) == {}
 
 
 @table("twin, spared", {"retained": ({**OTHER, **RETAIN}, {"old"}), "torn down too": (OTHER, set())})
@@ -286,13 +286,13 @@ def reading(producer, name="id"):
 )
 def test_a_new_unit_with_a_similar_spec_is_a_look_alike(commits, old, source, expected):
     recorded = [applied("old", old), applied("a", UNRELATED), (applied("pending", UNRELATED)[0], None)]
-    assert look_alikes(commits, ledger_of(commits, recorded, {"old": old}), source).get("old") == expected
+    assert similar_units(commits, ledger_of(commits, recorded, {"old": old}), source).get("old") == expected
 
 
 @table("names, expected", {"unavailable": (None, {"old": "new"}), "available": ({"old"}, {})})
 def test_the_history_settles_whether_a_moved_from_continues_a_leaving_unit(commits, names, expected):
     ledger = ledger_of(commits, [applied("old", NET)], {"old": NET})
-    assert look_alikes(commits, ledger, {"new": RENAMED}, lambda _: names) == expected
+    assert similar_units(commits, ledger, {"new": RENAMED}, lambda _: names) == expected
 
 
 @table(
@@ -311,7 +311,7 @@ def test_a_unit_that_has_run_is_a_look_alike_only_if_it_may_have_replaced_the_le
     commits, old, before, expected
 ):
     ledger = ledger_of(commits, [old, applied("new", NET)], before)
-    assert look_alikes(commits, ledger, {"new": NET}) == ({"old": expected} if expected else {})
+    assert similar_units(commits, ledger, {"new": NET}) == ({"old": expected} if expected else {})
 
 
 @table(
@@ -324,4 +324,4 @@ def test_a_unit_that_has_run_is_a_look_alike_only_if_it_may_have_replaced_the_le
 )
 def test_only_the_claims_of_two_scripts_are_no_guess(kind, claims, expected):
     leaving = with_identity(desired(spec={"claims": ["x"]}), kind=kind)
-    assert is_guess(leaving, LookAlike(unit("new", **claims), True)) is expected
+    assert is_guess(leaving, SimilarUnit(unit("new", **claims), True)) is expected

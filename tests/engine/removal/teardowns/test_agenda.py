@@ -15,8 +15,8 @@ from nyl.engine.model.teardown_blockers import Consumer
 from nyl.engine.removal.teardowns import requests
 from nyl.engine.removal.teardowns.agenda import TeardownAgenda
 from nyl.engine.removal.teardowns.checks import exclusion_check
+from nyl.engine.removal.teardowns.coordinator import DeletionCoordinator
 from nyl.engine.removal.teardowns.previews import Sharing
-from nyl.engine.removal.teardowns.teardowns import Teardowns
 from nyl.engine.rules.plans.permissions import Permission
 from nyl.engine.rules.plans.reviewed_plan import ReviewDecision
 from nyl.engine.rules.plans.stops import LimitExceeded
@@ -66,7 +66,9 @@ def test_a_producer_starts_as_soon_as_its_consumer_is_removed() -> None:
 
 def test_each_agenda_keeps_its_own_decisions() -> None:
     shared = agenda(pair())
-    queue = TeardownAgenda(Teardowns(shared.teardowns.removals, shared.teardowns.checks, shared.ledger), shared.runner)
+    queue = TeardownAgenda(
+        DeletionCoordinator(shared.coordinator.removals, shared.coordinator.checks, shared.ledger), shared.runner
+    )
     assert (queue.ready(()), statuses(shared)) == (["top"], {})
 
 
@@ -133,7 +135,7 @@ def test_fail_fast_stops_when_a_finished_consumer_leaves_a_producer_unapproved(u
 
 def test_a_producer_whose_files_were_not_loaded_is_left_to_the_next_round() -> None:
     queue = agenda(pair())
-    queue.teardowns.decide_and_apply()
+    queue.coordinator.decide_and_apply()
     queue.ledger.finish_removal("top")
     assert (queue.advance("top").ready, queue.ready(())) == ([], ["base"])
 
@@ -207,7 +209,7 @@ def test_a_started_teardown_continues_without_a_receipt_and_despite_dependents()
 def test_only_a_preview_tears_down_a_script_that_never_succeeded(retries: bool, status: str) -> None:
     estate = Estate().record(with_spec(desired(), teardown=["true"]), observed(condition=failed()))
     queue = agenda(estate, drivers=RecordedDrivers(lambda _: COMMAND, is_preview=retries))
-    assert queue.teardowns.decide_and_apply()["db"].status.value == status
+    assert queue.coordinator.decide_and_apply()["db"].status.value == status
 
 
 @table(
@@ -221,14 +223,14 @@ def test_only_a_preview_tears_down_a_script_that_never_succeeded(retries: bool, 
 def test_only_a_teardown_needs_the_driver(spec: Any, is_held: bool, status: str) -> None:
     estate = left(removable("a", **spec))
     queue = agenda(estate.hold("a") if is_held else estate, drivers=RecordedDrivers(lambda _: None))
-    assert queue.teardowns.decide_and_apply()["a"].status.value == status
+    assert queue.coordinator.decide_and_apply()["a"].status.value == status
 
 
 @pytest.mark.parametrize("is_declared", [False, True])
 def test_a_started_teardown_says_how_to_keep_a_unit_that_is_declared_again(is_declared: bool) -> None:
     estate = deployed(removable("a")) if is_declared else left(removable("a"))
     estate.record(replace(estate.state.desired["a"], lifecycle=LifecycleState.DELETING, deletion=STARTED))
-    assert ("--abandon-teardown" in agenda(estate).teardowns.decide_and_apply()["a"].reason) is is_declared
+    assert ("--abandon-teardown" in agenda(estate).coordinator.decide_and_apply()["a"].reason) is is_declared
 
 
 def test_a_unit_that_returns_loses_only_the_condition_of_its_teardown() -> None:
@@ -270,9 +272,9 @@ def test_a_unit_that_was_refused_for_its_dependents_stays_refused_until_it_is_he
     estate.users["a"] = (SHOP,)
     queue = agenda(estate)
     queue.ready(())
-    assert queue.teardowns.decide_and_apply()["a"].status is TeardownStatus.HAS_DEPENDENTS
+    assert queue.coordinator.decide_and_apply()["a"].status is TeardownStatus.HAS_DEPENDENTS
     queue.ledger.receive_holds({"a": HOLD})
-    assert queue.teardowns.decide_and_apply()["a"].status is TeardownStatus.HELD
+    assert queue.coordinator.decide_and_apply()["a"].status is TeardownStatus.HELD
 
 
 @table(
@@ -287,7 +289,7 @@ def test_a_replacement_waits_for_tombstones_but_not_for_declared_consumers(consu
     if status != "ready":
         estate.declare(removable("base")).run()
     queue = requested(estate, ["base"])
-    queue.teardowns.dry_run()
+    queue.coordinator.dry_run()
     assert statuses(queue) == {"base": status}
 
 
@@ -303,14 +305,14 @@ def test_only_a_consumer_with_resources_stops_a_teardown(fields: Any, uid: str |
     estate = left(removable("base"), unit("top", "base", dependsOn=["base"]))
     estate.record(with_identity(replace(estate.state.desired["top"], **fields), uid=uid))
     queue = agenda(estate if fields else estate.declare(unit("top")))
-    queue.teardowns.dry_run()
+    queue.coordinator.dry_run()
     assert statuses(queue) == {"base": status}
 
 
 @pytest.mark.parametrize(("reader", "status"), [("web", "has-dependents"), ("a", "ready")])
 def test_a_terragrunt_file_stops_a_teardown_unless_its_own_unit_leaves(reader: str, status: str) -> None:
     queue = agenda(left(removable("a")), declared_readers=lambda *_: [Consumer(reader, directory="a")])
-    queue.teardowns.dry_run()
+    queue.coordinator.dry_run()
     assert statuses(queue) == {"a": status}
 
 
@@ -331,7 +333,7 @@ def test_an_override_is_recorded_only_for_a_teardown_with_dependents_that_starts
 def test_tearing_down_everything_spares_the_producers_of_a_retained_unit(permissions: Any, expected: Any) -> None:
     estate = deployed(removable("root"), removable("base", "root"), removable("top", "base", deletionPolicy="Retain"))
     queue = requested(estate, permissions=permissions)
-    queue.teardowns.decide_and_apply()
+    queue.coordinator.decide_and_apply()
     assert statuses(queue) == expected
 
 
@@ -351,7 +353,7 @@ def test_a_unit_without_a_teardown_protects_no_producer_when_everything_is_torn_
 def test_retained_units_protect_no_retained_producer() -> None:
     estate = deployed(removable("base", deletionPolicy="Retain"), removable("top", "base", deletionPolicy="Retain"))
     queue = requested(estate)
-    queue.teardowns.decide_and_apply()
+    queue.coordinator.decide_and_apply()
     assert statuses(queue) == {"top": "release", "base": "release"}
 
 
@@ -381,7 +383,7 @@ def test_a_preview_is_only_noted_and_a_remaining_consumer_can_only_be_overridden
     estate = left(*map(removable, "abcd"))
     queue = agenda(estate, other_environments=OtherEnvironments(c=(SHOP,), d=(Consumer("leaving", "prod"),)))
     assert queue.ready(()) == ["a", "b"]
-    assert (queue.record.previews, queue.record.kept_for_foreign_consumer) == (
+    assert (queue.record.previews, queue.record.used_elsewhere) == (
         {"a": ("pr-1",)},
         {"c"},
     )
@@ -389,7 +391,7 @@ def test_a_preview_is_only_noted_and_a_remaining_consumer_can_only_be_overridden
 
 def test_a_dry_run_notes_no_preview_for_a_teardown_that_cannot_start() -> None:
     queue = agenda(left(removable("a")), TeardownPermissions(), other_environments=OtherEnvironments())
-    queue.teardowns.dry_run()
+    queue.coordinator.dry_run()
     assert queue.record.previews == {}
 
 
@@ -397,7 +399,7 @@ def test_a_dry_run_notes_no_preview_for_a_teardown_that_cannot_start() -> None:
 def test_a_retained_unit_stays_recorded_for_its_producer_in_another_environment(permissions: Any, status: str) -> None:
     estate = deployed(removable("a", deletionPolicy="Retain"))
     queue = requested(estate, permissions=permissions, other_environments=OtherEnvironments())
-    assert queue.teardowns.decide_and_apply()["a"].status.value == status
+    assert queue.coordinator.decide_and_apply()["a"].status.value == status
 
 
 class SharedWithItsBase:
@@ -413,7 +415,7 @@ class SharedWithItsBase:
 def test_a_preview_releases_shared_resources_instead_of_tearing_them_down() -> None:
     estate = left(removable("a"), removable("b", deletionPolicy="Retain"), removable("c"))
     queue = agenda(estate, preview=SharedWithItsBase())
-    queue.teardowns.decide_and_apply()
+    queue.coordinator.decide_and_apply()
     expected = {"a": LeavingEffect.RELEASE, "b": LeavingEffect.RETAIN, "c": LeavingEffect.TEARDOWN}
     assert queue.record.effects == expected
 
@@ -499,8 +501,8 @@ def test_other_environments_are_read_only_before_a_teardown_starts(is_started: b
 def test_exclusions_are_read_once_for_each_teardown_that_may_start(permissions: Any, spec: Any, expected: Any) -> None:
     calls = []
     queue = agenda(pair(**spec), permissions, check_exclusions=lambda each: calls.append(each.unit.name) or ())
-    queue.teardowns.decide_and_apply()
-    queue.teardowns.decide_and_apply()
+    queue.coordinator.decide_and_apply()
+    queue.coordinator.decide_and_apply()
     assert calls == expected
 
 
@@ -522,4 +524,4 @@ def test_only_a_deployed_terragrunt_unit_reads_exclusions(
     estate = left(removable("a"))
     estate.record(with_identity(with_spec(estate.state.desired["a"], terragrunt=terragrunt), kind=kind))
     queue = agenda(estate, check_exclusions=exclusion_check(None, SimpleNamespace(is_preview=is_preview), commits))
-    assert queue.teardowns.decide_and_apply()["a"].status.value == status
+    assert queue.coordinator.decide_and_apply()["a"].status.value == status

@@ -7,7 +7,7 @@ from nyl.engine.model.results import Leaving, LeavingEffect, LeavingReason
 from nyl.engine.model.unit_graph import dependents_of
 from nyl.engine.removal.consumers.local_producers import recorded_producers
 from nyl.engine.removal.reports.leaving_reports import find_leaving, leaving_warning
-from nyl.engine.removal.teardowns.leaving import decide_marks
+from nyl.engine.removal.teardowns.marking import decide_marks
 from nyl.engine.rules.removal.declarations import RecordedDrivers
 from nyl.engine.rules.removal.teardown_order import teardown_order, waits_for
 from nyl.engine.rules.runs.ledger import Edits

@@ -9,17 +9,17 @@ import pytest
 from nyl.core.structs import replace
 from nyl.engine.execution.scheduling.agenda import Ended, Started
 from nyl.engine.execution.scheduling.records import RunFacts
-from nyl.engine.removal.evidence.look_alikes import LookAlike
+from nyl.engine.removal.evidence.similar_units import SimilarUnit
 from nyl.engine.removal.reports.leaving_reports import recorded_before
+from nyl.engine.removal.teardowns.checkpoints import driver_options, reclassify_failed_plan, teardown_checkpoint
 from nyl.engine.removal.teardowns.deletion_marks import (
     is_marked_for_deletion,
     keeps_only_receipt,
     keeps_resources,
     may_be_recreated,
 )
-from nyl.engine.removal.teardowns.leaving import decide_marks, mark_for_request
+from nyl.engine.removal.teardowns.marking import decide_marks, mark_for_request
 from nyl.engine.removal.teardowns.record import remaining_resources
-from nyl.engine.removal.teardowns.results import driver_options, reclassify_failed_plan, teardown_checkpoint
 from nyl.engine.rules.removal.declarations import RecordedDrivers
 from nyl.engine.rules.removal.lifecycle import LifecycleChange
 from nyl.engine.rules.removal.requested_teardowns import TeardownOptions
@@ -105,15 +105,15 @@ def ledger_of(*documents, **fields):
     return Ledger(snapshot(*((each, observed(each.unit.name, receipt())) for each in documents)), dict, **fields)
 
 
-def mark(ledger, owned, drivers, *, deletes, **look_alikes):
-    marks = decide_marks(ledger, owned, drivers, look_alikes, deletes=deletes)
+def mark(ledger, owned, drivers, *, deletes, **similar_units):
+    marks = decide_marks(ledger, owned, drivers, similar_units, deletes=deletes)
     ledger.apply(marks.edits)
     return marks
 
 
 @table(
     "similar, successor",
-    {"a twin": (LookAlike(unit("new"), True), "new"), "only similar": (LookAlike(unit("new"), False), None)},
+    {"a twin": (SimilarUnit(unit("new"), True), "new"), "only similar": (SimilarUnit(unit("new"), False), None)},
 )
 def test_a_leaving_unit_records_the_unit_that_shares_its_resources(similar, successor):
     ledger = ledger_of(REMOVABLE)
@@ -158,7 +158,7 @@ def test_only_a_leaving_unit_takes_a_newer_deletion_policy(document, owned, poli
 
 @table(
     "twins, requested",
-    {"without a twin": ({}, REQUEST), "with a twin": ({"db": LookAlike(unit("new"), True)}, None)},
+    {"without a twin": ({}, REQUEST), "with a twin": ({"db": SimilarUnit(unit("new"), True)}, None)},
 )
 def test_a_decommission_does_not_request_the_teardown_of_a_twin(twins, requested):
     document = mark_for_request(ledger_of(REMOVABLE), "db", TeardownOptions(REQUEST, True), DRIVERS, twins.get("db"))

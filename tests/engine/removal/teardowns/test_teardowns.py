@@ -344,7 +344,7 @@ def test_a_recorded_word_that_the_removal_was_seen_counts_in_the_run_that_carrie
 
 def statuses(estate: Estate, running: Mapping[str, str] | None = None) -> dict[str, tuple[str, str]]:
     """How status shows the units that are on their way out, while a live run works on those that are `running`."""
-    teardowns = agenda(estate).teardowns
+    teardowns = agenda(estate).coordinator
     teardowns.decide_and_apply()
     found = status_rows(teardowns.deletions(RunOutcome()), running or {}, {})
     return {name: (str(each.verdict), each.detail) for name, each in found.items()}

@@ -12,7 +12,7 @@ from nyl.engine.execution.scheduling.agenda import Ended, Started
 from nyl.engine.execution.scheduling.records import RunFacts, condition_checkpoint, receipt_checkpoint
 from nyl.engine.model.stops import Cause
 from nyl.engine.model.traits import presumed_traits
-from nyl.engine.removal.teardowns.results import teardown_checkpoint
+from nyl.engine.removal.teardowns.checkpoints import teardown_checkpoint
 from nyl.engine.rules.executions.decision import Decision, DecisionStatus
 from nyl.engine.rules.executions.exec_repairs import (
     describe_repair,

@@ -12,8 +12,8 @@ from nyl.engine.rules.removal.lifecycle import (
     is_partly_removed,
     is_requested_or_started,
     is_tombstone,
-    successor_of,
-    with_successor,
+    twin_of,
+    with_twin,
     without_teardown,
     without_teardown_condition,
 )
@@ -114,17 +114,17 @@ def test_only_a_started_or_requested_teardown_needs_no_permission(document: Desi
 @table(
     "document, successor, change, protected",
     {
-        "a twin appears": (OMITTED, "store", LifecycleChange.SUCCESSOR_CHANGED, "store"),
+        "a twin appears": (OMITTED, "store", LifecycleChange.TWIN_CHANGED, "store"),
         "the twin remains": (deleting(successor="store"), "store", LifecycleChange.KEPT, "store"),
-        "the twin is removed": (deleting(successor="store"), None, LifecycleChange.SUCCESSOR_CHANGED, None),
+        "the twin is removed": (deleting(successor="store"), None, LifecycleChange.TWIN_CHANGED, None),
         "the teardown was requested": (REQUESTED, "store", LifecycleChange.KEPT, None),
         "the teardown has started": (STARTED, "store", LifecycleChange.KEPT, None),
         "the unit is active": (ACTIVE, "store", LifecycleChange.KEPT, None),
     },
 )
 def test_a_pending_teardown_waits_while_its_twin_remains(document, successor, change, protected):
-    move = with_successor(LifecycleTransition(LifecycleChange.KEPT, document), successor)
-    assert (move.change, successor_of(move.document)) == (change, protected)
+    move = with_twin(LifecycleTransition(LifecycleChange.KEPT, document), successor)
+    assert (move.change, twin_of(move.document)) == (change, protected)
 
 
 @table(
@@ -191,11 +191,11 @@ def test_a_tombstone_is_a_retained_unit_without_a_teardown(document, expected):
 @table("document", {"dropped": None, "held": replace(HELD, deletion=OMITTED.deletion)})
 def test_only_a_deleting_unit_records_a_successor(document):
     move = LifecycleTransition(LifecycleChange.KEPT, document)
-    assert with_successor(move, "store") == move
+    assert with_twin(move, "store") == move
 
 
 def test_a_unit_that_leaves_with_a_successor_is_still_reported_as_leaving():
-    assert with_successor(LifecycleTransition(LifecycleChange.LEFT, OMITTED), "store").change is LifecycleChange.LEFT
+    assert with_twin(LifecycleTransition(LifecycleChange.LEFT, OMITTED), "store").change is LifecycleChange.LEFT
 
 
 def test_a_declaration_does_not_cancel_a_decommission():

@@ -5,12 +5,12 @@ import pytest
 from nyl.core.structs import replace
 from nyl.engine.model.results import Action, LeavingEffect, UnitReport
 from nyl.engine.model.stops import Cause, NeededOptions, Stop
-from nyl.engine.removal.teardowns.leaving import mark_for_request
+from nyl.engine.removal.teardowns.marking import mark_for_request
 from nyl.engine.rules.advice.next_steps import allowing_command
 from nyl.engine.rules.executions.holds import apply_hold
 from nyl.engine.rules.plans.confirmations import may_be_torn_down
 from nyl.engine.rules.removal.declarations import RecordedDrivers
-from nyl.engine.rules.removal.lifecycle import after_removal, is_requested_or_started, owned_kinds
+from nyl.engine.rules.removal.lifecycle import after_removal, declared_kinds_in, is_requested_or_started
 from nyl.engine.rules.removal.requested_teardowns import (
     TeardownOptions,
     rejected_teardowns,
@@ -134,7 +134,7 @@ def test_a_unit_without_an_incarnation_can_only_be_held(wish: TeardownOptions, s
     },
 )
 def test_documents_record_whether_their_unit_is_in_the_ownership_set(document: DesiredUnit, *, owned: bool) -> None:
-    assert ("db" in owned_kinds({"db": document})) is owned
+    assert ("db" in declared_kinds_in({"db": document})) is owned
 
 
 def test_once_it_is_deleted_a_unit_that_is_to_be_held_has_a_held_file_without_an_incarnation() -> None:

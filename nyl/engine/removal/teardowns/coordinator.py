@@ -6,7 +6,8 @@ Suppose that a commit removes three units, and that the run has --allow-teardown
     app     uses `db`
     db
 
-`Teardowns.decide_and_apply` asks a `TeardownDecider` about each unit in that order, and applies each answer before it
+`DeletionCoordinator.decide_and_apply` asks a `TeardownDecider` about each unit in that order, and applies each answer
+before it
 asks about the next unit:
 
 1. `smoke` gets the status RELEASE. Its records are deleted from the *ledger*, the run's copy of nyl's state.
@@ -14,7 +15,8 @@ asks about the next unit:
 3. `db` is BEHIND, because it waits for `app`.
 
 The decisions are kept in `record`, from which the report is made. This module starts no teardown. A plan stops here,
-after `dry_run`. A run passes the `Teardowns` to a `TeardownAgenda`, which tears down `app`, calls `unblock_producers`,
+after `dry_run`. A run passes the `DeletionCoordinator` to a `TeardownAgenda`, which tears down `app`, calls
+`unblock_producers`,
 and asks about `db` again with `decide_and_apply_one`.
 """
 
@@ -24,10 +26,10 @@ from nyl.engine.execution.scheduling.agenda import RunOutcome
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.removal.teardowns.checks import TeardownChecks
 from nyl.engine.removal.teardowns.decisions import DecidedUnit, LeavingUnit, TeardownDecider, broken_decision
-from nyl.engine.removal.teardowns.deletions import Deletions
+from nyl.engine.removal.teardowns.deletions import DeletionResults
+from nyl.engine.removal.teardowns.findings import RemovalFindings
 from nyl.engine.removal.teardowns.protection import Protection
 from nyl.engine.removal.teardowns.record import TeardownRecord, remaining_resources
-from nyl.engine.removal.teardowns.removals import Removals
 from nyl.engine.rules.removal.teardown import READY_OR_UNAPPROVED, TeardownDecision, TeardownStatus
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.state.model.documents import DesiredUnit
@@ -48,11 +50,11 @@ can report which teardown it waits for.
 """
 
 
-class Teardowns:
+class DeletionCoordinator:
     """The leaving units of one run, and the latest decision on each. With `only`, all other units are left alone."""
 
     def __init__(
-        self, removals: Removals, checks: TeardownChecks, ledger: Ledger, only: frozenset[str] | None = None
+        self, removals: RemovalFindings, checks: TeardownChecks, ledger: Ledger, only: frozenset[str] | None = None
     ) -> None:
         self.removals = removals
         self.checks = checks
@@ -88,14 +90,14 @@ class Teardowns:
     def unblock_producers(self, name: str) -> list[str]:
         """Note that a unit was torn down or needs no teardown. Return the producers that waited only for it."""
         producers = self._protection.graph.complete(name, removed=name in self.ledger.dropped)
-        return [producer for producer in producers if self._is_selected(producer)]
+        return [producer for producer in producers if self._is_in_scope(producer)]
 
     def check_consumers(self, name: str) -> bool:
         """Return whether the remaining consumers let a teardown start. If they do not, record HAS_DEPENDENTS."""
         record = self.record
         found = self.decider.check_consumers(record.documents[name], record.decisions[name], self._protection)
-        if found.has_remaining_foreign_consumer:
-            record.kept_for_foreign_consumer.add(name)
+        if found.is_used_elsewhere:
+            record.used_elsewhere.add(name)
         if found.overridden_consumers:
             record.overridden_consumers[name] = found.overridden_consumers
         if found.previews:
@@ -110,9 +112,9 @@ class Teardowns:
             if decision.status in READY_OR_UNAPPROVED:
                 self.check_consumers(name)
 
-    def deletions(self, outcome: RunOutcome) -> Deletions:
+    def deletions(self, outcome: RunOutcome) -> DeletionResults:
         """Return the decisions and results, for the report. `outcome` has the teardowns that ran."""
-        return Deletions(self.ledger, self.removals, self.record, outcome)
+        return DeletionResults(self.ledger, self.removals, self.record, outcome)
 
     def _find_protection(self, leaving: Set[str]) -> Protection:
         declared = self.checks.declared_producers()
@@ -151,7 +153,7 @@ class Teardowns:
         awaited = _unfinished_among(consumers, unfinished)
         if self._is_unfinished(name):
             unfinished[name] = frozenset({name})
-        if not self._is_selected(name):
+        if not self._is_in_scope(name):
             # This run leaves the unit alone, but its producers must still wait for it.
             unfinished.setdefault(name, awaited)
             return False
@@ -198,7 +200,7 @@ class Teardowns:
         elif status is TeardownStatus.RELEASE:
             record.released[name] = remaining_resources(document, observed)
 
-    def _is_selected(self, name: str) -> bool:
+    def _is_in_scope(self, name: str) -> bool:
         return self._only is None or name in self._only
 
     def _is_unfinished(self, name: str) -> bool:

@@ -1,7 +1,7 @@
 """Describe which units leave an environment in one run.
 
 A reconcile finds them by comparing the source commit with nyl's state, and `nyl teardown` takes them from its
-arguments. Both then pass a `Removals` to `Teardowns`, which decides what happens to each unit.
+arguments. Both then pass a `RemovalFindings` to `DeletionCoordinator`, which decides what happens to each unit.
 """
 
 from collections.abc import Mapping, Set
@@ -11,32 +11,33 @@ from msgspec import Struct
 from nyl.core.diagnostics import Diagnostic
 from nyl.engine.execution.scheduling.records import RunFacts
 from nyl.engine.prepare.repository.workspace import Workspace
-from nyl.engine.removal.evidence.look_alikes import LookAlike
+from nyl.engine.removal.evidence.similar_units import SimilarUnit
 from nyl.engine.removal.teardowns.deletion_marks import is_marked_for_deletion
-from nyl.engine.removal.teardowns.leaving import Marks
+from nyl.engine.removal.teardowns.marking import Marks
 from nyl.engine.rules.removal.declarations import RecordedDrivers
 from nyl.engine.rules.removal.lifecycle import Kind
 from nyl.engine.rules.runs.ledger import Ledger
 from nyl.state.model.documents import DesiredUnit
 
 
-class Removals(Struct, frozen=True):
+class RemovalFindings(Struct, frozen=True):
     """What a run has found out about its leaving units, before it decides on any teardown."""
 
     facts: RunFacts
     """The run's ID, environment and source commit."""
     drivers: RecordedDrivers
-    owned: Mapping[str, Kind]
+    declared_kinds: Mapping[str, Kind]
     """The ownership set, with each unit's kind. `nyl teardown` renders no source, and takes it from nyl's state."""
-    marks: Marks = Marks(owned={})
+    marks: Marks = Marks(declared_kinds={})
     """The units that left or returned in the source commit.
 
-    For `nyl teardown`, even `marks.owned` is empty. Reports omit a held unit that is in `marks.owned`, because it is
+    For `nyl teardown`, even `marks.declared_kinds` is empty. Reports omit a held unit that is in
+    `marks.declared_kinds`, because it is
     reported as a declared unit, but `nyl teardown` has no such rows.
     """
     deletes: bool = True
     """False in a run with --unit, which restores returning units but deletes none."""
-    look_alikes: Mapping[str, LookAlike] = {}
+    similar_units: Mapping[str, SimilarUnit] = {}
     """For a leaving unit, the unit that it resembles, as after a rename without `movedFrom`."""
     rolled_back: Set[str] = frozenset()
     """The units that leave only because the run deploys an older commit, from before they were added."""
@@ -48,7 +49,7 @@ class Removals(Struct, frozen=True):
         if not self.deletes:
             return {}
         documents = ledger.documents.items()
-        return {name: document for name, document in documents if is_marked_for_deletion(document, self.owned)}
+        return {name: document for name, document in documents if is_marked_for_deletion(document, self.declared_kinds)}
 
 
 def recorded_drivers(workspace: Workspace, environment: str) -> RecordedDrivers:

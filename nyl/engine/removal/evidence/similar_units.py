@@ -1,7 +1,7 @@
 """Find a leaving unit's *look-alike*: a new unit of the same kind that may be the same unit under another name.
 
 Suppose that a commit renames `db` to `database` without `movedFrom`. Tearing down `db` would destroy the resources of
-`database`. `find_look_alikes` takes the first match from this table:
+`database`. `find_similar_units` takes the first match from this table:
 
 | The declared unit | Does it stop the teardown (`shares_resources`)? |
 | --- | --- |
@@ -32,7 +32,7 @@ _MIN_EQUAL_FIELDS = 2
 """Two specs that differ in one field are similar only if at least this many other fields are equal."""
 
 
-class LookAlike(Struct, frozen=True):
+class SimilarUnit(Struct, frozen=True):
     """A unit that resembles a leaving one, as after a rename without `movedFrom`."""
 
     unit: RenderedUnit
@@ -47,9 +47,9 @@ class LookAlike(Struct, frozen=True):
         return str(UnitAddress(self.unit.name, self.environment))
 
 
-def find_look_alikes(
+def find_similar_units(
     units: Mapping[str, CheckedUnit], state: StateSnapshot, history: NamesInHistory | None
-) -> dict[str, LookAlike]:
+) -> dict[str, SimilarUnit]:
     """Return the best match of each leaving unit that has one. `state` must already have the renames applied."""
     leaving = []
     for name, document in state.desired.items():
@@ -60,7 +60,7 @@ def find_look_alikes(
             leaving.append(name)
     if not leaving:
         return {}
-    search = _LookAlikeSearch(units, state, set(leaving), history)
+    search = _SimilarUnitSearch(units, state, set(leaving), history)
     found = {}
     for name in leaving:
         match = search.best_match(name)
@@ -69,7 +69,7 @@ def find_look_alikes(
     return found
 
 
-class _LookAlikeSearch:
+class _SimilarUnitSearch:
     """Compares the specs of an environment's leaving units with those of its declared units."""
 
     def __init__(
@@ -89,23 +89,23 @@ class _LookAlikeSearch:
                 self._by_present_or_former_name[name] = unit.rendered
         self._comparable_spec = cache(self._build_comparable_spec)
 
-    def best_match(self, name: str) -> LookAlike | None:
+    def best_match(self, name: str) -> SimilarUnit | None:
         """Return the declared unit that most probably replaces a leaving one."""
         leaving = self._state.desired[name]
-        successor = self._declared_successor(leaving)
+        successor = self._stored_twin(leaving)
         if successor is not None:
-            return LookAlike(successor, shares_resources=True)
+            return SimilarUnit(successor, shares_resources=True)
         candidates = self._candidates(name, leaving)
         if not candidates:
             return None
         renamed = self._possibly_renamed(leaving, candidates)
         if renamed is not None:
-            return LookAlike(renamed, shares_resources=True)
+            return SimilarUnit(renamed, shares_resources=True)
         return self._most_similar(leaving, candidates)
 
-    def _declared_successor(self, leaving: DesiredUnit) -> RenderedUnit | None:
+    def _stored_twin(self, leaving: DesiredUnit) -> RenderedUnit | None:
         """Return the recorded successor while it is declared. It may have run since, and then no longer looks new."""
-        name = _successor_name(leaving, self._units)
+        name = _stored_twin_name(leaving, self._units)
         if name is None:
             return None
         successor = self._by_present_or_former_name.get(name)
@@ -146,7 +146,7 @@ class _LookAlikeSearch:
             return None
         return unmatched[0]
 
-    def _most_similar(self, leaving: DesiredUnit, candidates: Sequence[RenderedUnit]) -> LookAlike | None:
+    def _most_similar(self, leaving: DesiredUnit, candidates: Sequence[RenderedUnit]) -> SimilarUnit | None:
         """Return the first candidate that shares the leaving unit's resources, or else the first similar one."""
         # The candidates have the leaving unit's kind, and therefore its driver.
         driver = self._units[candidates[0].name].driver
@@ -164,7 +164,7 @@ class _LookAlikeSearch:
         return _comparable(unit.rendered.spec, unit.driver, self._new_or_leaving)
 
 
-def _successor_name(leaving: DesiredUnit, units: Mapping[str, CheckedUnit]) -> str | None:
+def _stored_twin_name(leaving: DesiredUnit, units: Mapping[str, CheckedUnit]) -> str | None:
     """Return the successor that an earlier run found, or else a former name that is declared again."""
     if leaving.deletion and leaving.deletion.successor:
         return leaving.deletion.successor
@@ -196,17 +196,17 @@ def _without_producer_names(value: Any, names: Set[str]) -> Any:
     return {key: _without_producer_names(item, names) for key, item in value.items()}
 
 
-def _compare(before: Data, after: Data, rendered: RenderedUnit) -> LookAlike | None:
+def _compare(before: Data, after: Data, rendered: RenderedUnit) -> SimilarUnit | None:
     """Return a unit as a look-alike if its spec, `after`, equals that of a leaving unit or differs in one field."""
     if before == after:
         # Equal commands that read the unit's name work on separate resources.
         reads_name = "NYL_UNIT" in str(before)
-        return LookAlike(rendered, shares_resources=not reads_name)
+        return SimilarUnit(rendered, shares_resources=not reads_name)
     # A single differing field can make a script do something else entirely, so similar scripts do not count.
     if traits_of(rendered).runs_scripts:
         return None
     fields = before.keys() | after.keys()
     equal = {field for field in fields if before.get(field) == after.get(field)}
     if len(fields - equal) == 1 and len(equal) >= _MIN_EQUAL_FIELDS:
-        return LookAlike(rendered, shares_resources=False)
+        return SimilarUnit(rendered, shares_resources=False)
     return None

@@ -19,7 +19,7 @@ from msgspec import Struct
 
 from nyl.core.structs import replace
 from nyl.engine.model.results import LeavingEffect
-from nyl.engine.removal.evidence.look_alikes import LookAlike
+from nyl.engine.removal.evidence.similar_units import SimilarUnit
 from nyl.engine.rules.removal.declarations import RecordedDrivers
 from nyl.engine.rules.removal.lifecycle import (
     RETURNS,
@@ -27,7 +27,7 @@ from nyl.engine.rules.removal.lifecycle import (
     LifecycleChange,
     LifecycleTransition,
     decide_lifecycle,
-    with_successor,
+    with_twin,
     without_teardown_condition,
 )
 from nyl.engine.rules.resources.attempts import for_teardown
@@ -44,7 +44,7 @@ lazy from nyl.engine.rules.removal.requested_teardowns import (
 class Marks(Struct, frozen=True):
     """The units that leave an environment or return to it."""
 
-    owned: Mapping[str, Kind]
+    declared_kinds: Mapping[str, Kind]
     """The ownership set that the state was compared with, with each unit's declared kind."""
     transitions: Mapping[str, LifecycleTransition] = {}
     """Unit -> its change, such as from active to deleting, and its new document."""
@@ -60,13 +60,13 @@ class Marks(Struct, frozen=True):
 
 def decide_marks(
     ledger: Ledger,
-    owned: Mapping[str, Kind],
+    declared_kinds: Mapping[str, Kind],
     drivers: RecordedDrivers,
-    look_alikes: Mapping[str, LookAlike],
+    similar_units: Mapping[str, SimilarUnit],
     *,
     deletes: bool,
 ) -> Marks:
-    """Mark the recorded units that have left the ownership set `owned`, and unmark those that have returned.
+    """Mark the recorded units that have left the ownership set `declared_kinds`, and unmark those that have returned.
 
     In a run with --unit, `deletes` is false, because such a run must not start deleting other units. It still unmarks
     the units that have returned.
@@ -75,7 +75,7 @@ def decide_marks(
     before: dict[str, DesiredUnit] = {}
     edited: dict[str, DesiredUnit | None] = {}
     for name, document in ledger.documents.items():
-        declared_kind = owned.get(name)
+        declared_kind = declared_kinds.get(name)
         is_declared = declared_kind == (document.unit.api_version, document.unit.kind)
         effect = LeavingEffect.TEARDOWN  # `decide_lifecycle` ignores the effect of a declared unit.
         if not is_declared:
@@ -87,7 +87,7 @@ def decide_marks(
             document = for_teardown(document, ledger.observed_of(name))
             effect = drivers.leaving_effect(document)
         transition = decide_lifecycle(document, declared_kind, effect)
-        transition = with_successor(transition, _successor_address(look_alikes.get(name)))
+        transition = with_twin(transition, _twin_address(similar_units.get(name)))
         is_unchanged = transition.change is LifecycleChange.KEPT
         may_apply = deletes or transition.change in RETURNS
         if is_unchanged or not may_apply:
@@ -95,14 +95,14 @@ def decide_marks(
         transitions[name] = transition
         before[name] = document
         edited[name] = transition.document  # None deletes the records, as for a removed unit that never ran.
-    return Marks(owned, transitions, before, Edits(edited, _cleared_conditions(ledger, transitions)))
+    return Marks(declared_kinds, transitions, before, Edits(edited, _cleared_conditions(ledger, transitions)))
 
 
-def _successor_address(look_alike: LookAlike | None) -> str | None:
+def _twin_address(similar_unit: SimilarUnit | None) -> str | None:
     # A unit that is merely similar causes a warning, but must not stop the teardown.
-    if look_alike is None or not look_alike.shares_resources:
+    if similar_unit is None or not similar_unit.shares_resources:
         return None
-    return look_alike.address
+    return similar_unit.address
 
 
 def _cleared_conditions(ledger: Ledger, transitions: Mapping[str, LifecycleTransition]) -> dict[str, Checkpoint]:
@@ -122,7 +122,7 @@ def _cleared_conditions(ledger: Ledger, transitions: Mapping[str, LifecycleTrans
 
 
 def mark_for_request(
-    ledger: Ledger, name: str, options: TeardownOptions, drivers: RecordedDrivers, successor: LookAlike | None
+    ledger: Ledger, name: str, options: TeardownOptions, drivers: RecordedDrivers, successor: SimilarUnit | None
 ) -> DesiredUnit:
     """Return a unit's document, marked for `nyl teardown`.
 
@@ -142,7 +142,7 @@ def mark_for_request(
     effect = drivers.leaving_effect(replace(document, deletion=None))
     if successor is not None:
         as_if_removed = decide_lifecycle(document, declared_kind=None, effect=effect)
-        marked = with_successor(as_if_removed, successor.address).document
+        marked = with_twin(as_if_removed, successor.address).document
         return marked or document  # If the unit is not deployed, there is nothing to mark.
     requested = with_teardown_request(document, options, effect)
     # A preview has no operator to request the teardown of a script that never succeeded.
