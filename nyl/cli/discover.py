@@ -13,18 +13,18 @@ import click
 
 from nyl.cli.lazy import examples
 from nyl.cli.shared.options import output_option, single_option
+lazy from nyl.adoption.argocd.discover import ApplicationsRequest
+lazy from nyl.adoption.terraform.discover import discover
+lazy from nyl.adoption.terraform.environments import DEFAULT
+lazy from nyl.adoption.terraform.proposal import DiscoverRequest
 lazy from nyl.cli.kubernetes.discover import discovery_text, with_applications
 lazy from nyl.cli.shared.output import Form, emit
 lazy from nyl.core.exits import Exit
 lazy from nyl.core.manual import MAKEFILES
 lazy from nyl.core.system import surroundings
 lazy from nyl.core.text import NAME_RULE, counted, is_name
-lazy from nyl.engine.commands.project.discover import discover
-lazy from nyl.engine.commands.project.discover_proposal import DiscoverRequest
-lazy from nyl.engine.discovery.environments import DEFAULT
 lazy from nyl.engine.model.results import Report
 lazy from nyl.engine.prepare.repository.workspace import Workspace, worktree_projects
-lazy from nyl.engine.trees.discover import ApplicationsRequest
 lazy from nyl.git.repository import Repository
 lazy from nyl.report.tables import table
 

@@ -3,16 +3,16 @@
 from collections import Counter
 from collections.abc import Callable
 
-from nyl.core.structs import replace
-from nyl.core.text import counted
-from nyl.engine.model.results import Report, ReportKind
-from nyl.engine.prepare.repository.workspace import Workspace
-from nyl.engine.trees.discover import (
+from nyl.adoption.argocd.discover import (
     ApplicationsRequest,
     DiscoveredApplications,
     discover_applications,
     write_applications,
 )
+from nyl.core.structs import replace
+from nyl.core.text import counted
+from nyl.engine.model.results import Report, ReportKind
+from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.report.tables import table
 
 _STATUSES = {

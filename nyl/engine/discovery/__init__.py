@@ -1,1 +1,4 @@
-"""Propose units and environments for Terraform root modules that the project does not declare yet."""
+"""Warn about Terraform root modules that no unit deploys.
+
+`missing_units.py` finds them in the whole project, and `unplanned_roots.py` among a pull request's changes.
+"""

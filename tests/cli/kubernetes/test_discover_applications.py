@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 import yaml
 
-from nyl.kubernetes.adoption.applications import parse_application
-from nyl.kubernetes.adoption.documents import metadata_reviews
-from nyl.kubernetes.adoption.plugins import plugin_command
-from nyl.kubernetes.adoption.secrets import without_secrets
+from nyl.adoption.argocd.applications import parse_application
+from nyl.adoption.argocd.documents import metadata_reviews
+from nyl.adoption.argocd.plugins import plugin_command
+from nyl.adoption.argocd.secrets import without_secrets
 from tests.support.kubernetes.adoption import IN_CLUSTER, adopt, application, config_map, rendered
 from tests.support.kubernetes.chart_projects import declare_target
 from tests.support.worlds.world import World

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 import yaml
 
+from nyl.adoption.argocd.applications import parse_application
+from nyl.adoption.argocd.drafts import Checkout, Draft, SourceAccess
+from nyl.adoption.argocd.sources import add_sources
 from nyl.core.diagnostics import NylError
-from nyl.kubernetes.adoption.applications import parse_application
-from nyl.kubernetes.adoption.drafts import Checkout, Draft, SourceAccess
-from nyl.kubernetes.adoption.sources import add_sources
 from tests.support.kubernetes.adoption import adopt, application, by_name, config_map, rendered
 from tests.support.kubernetes.charts import MemoryTree
 from tests.support.servers.chart_server import chart_server

@@ -10,7 +10,7 @@ from nyl.engine.model.stops import DRIFT, Cause, NeededOptions, Stop
 from nyl.project.resources import DriftRepair, Environment
 from nyl.state.model.documents import Observation, ObservationType, ObservedUnit
 from nyl.state.model.snapshot import StateSnapshot
-from nyl.units.terraform.layouts.names import is_production
+from nyl.units.terraform.environment_names import is_production
 lazy from nyl.engine.rules.advice.next_steps import execution_step
 
 DRIFTED = "drifted"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from nyl.units.terraform.review import review_ignored_files
+from nyl.adoption.terraform.review import review_ignored_files
 from nyl.units.terraform.root_module import RootModule
 from tests.units.terraform.analysis.test_input_discovery import tree_of
 

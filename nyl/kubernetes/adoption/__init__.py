@@ -1,1 +1,0 @@
-"""Convert existing Argo CD Applications to targets, groups and Releases."""
