@@ -6,7 +6,7 @@ import venv
 from collections.abc import Sequence
 from pathlib import Path
 
-from scripts.versions import RELEASE_CONSTRAINT, revision_of
+from tests.support.versions import RELEASE_CONSTRAINT, revision_of
 
 ROOT = Path(__file__).parents[2]
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from scripts.benchmarks.measure import Sample
-from scripts.versions import RELEASES
+from tests.support.versions import RELEASES
 
 
 @dataclass(frozen=True)

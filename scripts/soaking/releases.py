@@ -6,7 +6,7 @@ import sys
 import venv
 from pathlib import Path
 
-from scripts.versions import RELEASE_CONSTRAINT, RELEASES, revision_of
+from tests.support.versions import RELEASE_CONSTRAINT, RELEASES, revision_of
 
 _ROOT = Path(__file__).resolve().parents[2]
 

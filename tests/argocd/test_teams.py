@@ -4,9 +4,9 @@ from base64 import b64encode
 
 import pytest
 
-from tests.scenarios.action.test_approved_stops import printed_digests
 from tests.support.actions.events import REPOSITORY
 from tests.support.actions.hosting import Hosting
+from tests.support.actions.summaries import printed_digests
 from tests.support.kubernetes.github import kubeconfig_setup, serve_to_argocd
 from tests.support.manual import code_block, run_script, steps
 from tests.support.servers.kube_api import CONTEXT

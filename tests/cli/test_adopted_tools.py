@@ -7,10 +7,10 @@ from nyl.action.setup.workflows import missing_tool_warnings
 from nyl.project.scaffold.installed_tools import SETUP_ACTION
 from nyl.project.scaffold.setup_steps import setup_action
 from nyl.project.scaffold.tool_versions import FALLBACK_VERSIONS
-from tests.cli.test_discover import root
-from tests.cli.test_setup_versions import FALLBACK, constrain, declare, install, installed
+from tests.cli.setup_versions import FALLBACK, constrain, declare, install, installed
 from tests.engine.projects import workspace
 from tests.support.tools import terraform, tofu, tool
+from tests.support.worlds.s3_roots import root
 from tests.support.worlds.world import World
 from tests.units.terraform.modules import terraform_version
 

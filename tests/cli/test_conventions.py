@@ -2,7 +2,6 @@
 
 import re
 import shlex
-import subprocess
 from pathlib import Path
 
 import click
@@ -10,7 +9,8 @@ import pytest
 
 from nyl.cli.root import root
 from nyl.cli.shared.sectioned_command import SectionedCommand
-from tests.cli.test_main import nyl, warm
+from tests.cli.calls import nyl, warm
+from tests.cli.projects import shop
 from tests.support.process.commands import every_command
 from tests.support.worlds.world import World
 
@@ -63,23 +63,6 @@ def completions(line: str, cwd: Path) -> list[str]:
     result = warm(cwd=cwd, _NYL_COMPLETE="bash_complete", COMP_WORDS=line, COMP_CWORD=str(line.count(" ")))
     assert result.stderr == ""
     return [word.removeprefix("plain,") for word in result.stdout.split()]
-
-
-def shop(tmp_path: Path) -> Path:
-    """A project in a subdirectory, with uncommitted, templated, ignored and foreign documents."""
-    project = tmp_path / "shop"
-    subprocess.run(["git", "init", "-q", tmp_path], check=True)
-    warm("init", "shop", cwd=tmp_path)
-    resource = "---\napiVersion: gitops.nyl/v1\nkind: {}\nmetadata: {{name: {}}}\n".format
-    (project / "more.yaml").write_text(resource("Environment", "prod") + resource("PromotionPath", "release"))
-    (project / "unit.yml").write_text(
-        "apiVersion: units.gitops.nyl/v1\nkind: Command\nmetadata: {name: gate}\nspec:\n  {% if x %}a{% endif %}\n"
-    )
-    (project / "pod.yaml").write_text("apiVersion: v1\nkind: Pod\nmetadata: {name: gone}\n")
-    (project / ".gitignore").write_text("ignored.yaml\n")
-    for file in (project / "ignored.yaml", tmp_path / "outside.yaml"):
-        file.write_text(resource("Environment", "other"))
-    return project
 
 
 @pytest.mark.slow

@@ -15,14 +15,10 @@ from nyl.units.terraform.discovery import unit_names
 from tests.engine.projects import workspace
 from tests.support.editors import schema_errors
 from tests.support.tools import terraform
+from tests.support.worlds.s3_roots import RESOURCE, root
 from tests.support.worlds.world import World
 
-RESOURCE = 'resource "aws_vpc" "main" {}\n'
 WORKSPACE = 'output "stage" { value = terraform.workspace }\n'
-
-
-def root(key: str) -> str:
-    return f'terraform {{\n backend "s3" {{\n bucket = "b"\n key = "{key}"\n }}\n}}\n{RESOURCE}'
 
 
 def reads(key: str, extra: str = "") -> str:

@@ -14,8 +14,8 @@ import pytest
 
 from nyl.cli.root import root
 from tests.github.events import pull_request, variables
-from tests.scenarios.recovery.test_outages import declare, reconcile_during, saved_files
 from tests.support.faults.crashes import live_run
+from tests.support.faults.outages import declare, reconcile_during, saved_files
 from tests.support.kubernetes.project import CLUSTER, GROUP
 from tests.support.process.commands import every_command
 from tests.support.servers.github_server import TOKEN, serve_github

@@ -14,27 +14,8 @@ from nyl.cli.shared.diagnosis import diagnose
 from nyl.core.codes import Code
 from nyl.engine.model.results import ReportKind
 from nyl.report.schema_files import report_schema
+from tests.cli.calls import Ended, nyl, warm
 from tests.support.environment import clean_environment, nyl_executable
-from tests.support.process.processes import Invocation
-from tests.support.process.warm import run_warm
-
-Ended = subprocess.CompletedProcess[str]
-
-
-def warm(*arguments: str, cwd: Path, **variables: str) -> Invocation:
-    return run_warm(arguments, cwd=cwd, environ=clean_environment(cwd / "home") | variables, exits=None, timeout=60)
-
-
-def nyl(*arguments: str, cwd: Path, **variables: str) -> Ended:
-    environ = clean_environment(cwd / "home") | variables
-    return subprocess.run(
-        [str(nyl_executable()), *arguments],
-        cwd=cwd,
-        env=environ,
-        capture_output=True,
-        text=True,
-        stdin=subprocess.DEVNULL,
-    )
 
 
 def shell(line: str, cwd: Path) -> Ended:

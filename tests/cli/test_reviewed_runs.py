@@ -9,8 +9,8 @@ from nyl.engine.model.requests import ReconcileRequest, Selection
 from nyl.engine.model.results import Result
 from nyl.engine.model.stops import Cause
 from nyl.engine.rules.plans.permissions import SeenPlan
-from tests.engine.rules.plans.test_confirmations import DELETION, report, row, stopped
 from tests.engine.rules.tables import table
+from tests.support.stopped_reports import DELETION, report, row, stopped
 
 SEEN = {"db": [SeenPlan(resources=(DELETION,))]}
 WAITING = report(stopped(Cause.UNSEEN))

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.test_conventions import shop
+from tests.cli.projects import shop
 from tests.support.environment import clean_environment
 from tests.support.manual import code_block
 from tests.support.tools import tool

@@ -10,10 +10,10 @@ from tests.clouds.accounts import ACCOUNTS
 from tests.support import tools
 from tests.support.actions.hosting import Hosting
 from tests.support.servers.git_host import serve_git_host
+from tests.support.terraform.blocks import dependency
 from tests.support.worlds import stacks
 from tests.support.worlds.declarations import resource
 from tests.support.worlds.world import World
-from tests.units.terraform.test_terragrunt import dependency
 
 KINDS = ("Terraform", "OpenTofu")
 CASES = [

@@ -3,39 +3,15 @@
 import pytest
 
 from nyl.units.outcomes import Failed
-from tests.support import tools
-from tests.units.terraform.modules import SIZED, Module
-from tests.units.terraform.test_backend import packed_mirror
-from tests.units.terraform.test_terragrunt import dependency, terraform
+from tests.clouds.roots import Root, every_backend
+from tests.support.terraform.blocks import dependency, terraform
+from tests.support.terraform.mirrors import packed_mirror
 
 pytestmark = pytest.mark.long
 
-every_backend = pytest.mark.parametrize("backend", ["s3", "gcs", "azurerm"])
 creating_backends = pytest.mark.parametrize("backend", ["gcs", "azurerm"])
 gcs = pytest.mark.parametrize("backend", ["gcs"])
 NO_STATE = "the Terraform state does not exist"
-
-
-class Root(Module):
-    def __init__(self, directory, program, account):
-        super().__init__(directory, program)
-        self.account = account
-        self.spec |= {"backend": account.backend("db"), "variables": {"size": 1}}
-        self.block = f'terraform {{\n backend "{account.type}" {{}}\n}}\n'
-        self.write(self.block + SIZED)
-
-    def by(self, role):
-        self.admit(**self.account.machine, **self.account.variables(role), **self.account.log_in(role))
-        return self
-
-    def use_terragrunt(self, text=""):
-        (self.bin / "terragrunt").symlink_to(tools.tool("terragrunt"))
-        del self.spec["backend"]
-        self.spec["terragrunt"] = True
-        self.configure("db", text)
-
-    def configure(self, name, text=""):
-        self.write(self.account.remote_state(name) + text, f"infra/{name}/terragrunt.hcl")
 
 
 @pytest.fixture(params=["terraform", "tofu"])

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.clouds.test_read_only_plans import Root, every_backend
-from tests.units.terraform.test_foreign_outputs import COPY, MASKED, read_block, shown
+from tests.clouds.roots import Root, every_backend
+from tests.support.terraform.remote_secrets import COPY, MASKED, read_block, shown
 
 pytestmark = pytest.mark.long
 

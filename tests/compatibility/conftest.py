@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from scripts.versions import RELEASES
 from tests.compatibility.snapshot import FIXTURE, PREVIOUS, restore, use_fixed_url
 from tests.support.environment import IS_EXHAUSTIVE
 from tests.support.servers.state_server import StateServer, state_server
 from tests.support.suites import suite_of
 from tests.support.tools import tofu
+from tests.support.versions import RELEASES
 from tests.support.worlds.world import World
 
 _QUICK = f"test_an_upgrade_runs_no_unit_after_a_rollback[{PREVIOUS}]"

@@ -3,8 +3,8 @@
     scripts/tools --system
     .venv/bin/python -m tests.compatibility.record 0.13.0 RELEASE_VENV
 
-For a new release, first add its commit to scripts/versions.py, and a scenario for each new kind of stored data. Also
-run record_projects.py.
+For a new release, first add its commit to tests/support/versions.py, and a scenario for each new kind of stored data.
+Also run record_projects.py.
 
 Record again only to cover more cases, and never with unreleased code: users have the data that the release wrote.
 """

@@ -12,7 +12,7 @@ from urllib.parse import quote_from_bytes, unquote_to_bytes
 import pytest
 
 from nyl import __version__
-from scripts.versions import COMMITS, RELEASES
+from tests.support.versions import COMMITS, RELEASES
 from tests.support.worlds.world import World
 
 FIXTURE = Path(__file__).with_name("fixture")

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.compatibility.recording import deploy_merge
 from tests.compatibility.snapshot import FIXTURE, restore, since, use_fixed_url
-from tests.compatibility.test_reviews import deploy_merge
 from tests.support.tools import tool
 from tests.support.worlds.world import World
 

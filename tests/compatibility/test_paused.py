@@ -9,8 +9,8 @@ import pytest
 
 from tests.compatibility.record_paused import declare_app
 from tests.compatibility.snapshot import FIXTURE, PREVIOUS, restore, since
-from tests.scenarios.action.test_approved_stops import printed_digests
 from tests.support.actions.hosting import Hosting
+from tests.support.actions.summaries import printed_digests
 from tests.support.servers.git_host import serve_git_host
 from tests.support.worlds.world import World
 

@@ -2,41 +2,19 @@
 
 import ast
 import re
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from nyl.cli.shared.local_commands import LOCAL_COMMANDS
+from tests.support.fixes import NYL, literal_fixes, texts_in
 
 pytestmark = pytest.mark.slow
 
-NYL = Path(__file__).parents[2] / "nyl"
 WITH_WORKFLOW = {"promote"}
 """The other commands that have a workflow also take --local."""
 UNTYPED_COMMAND = re.compile(rf"`nyl (?:{'|'.join(LOCAL_COMMANDS | WITH_WORKFLOW)}) (?:-e|{{}})")
 """A command for an environment or a path. A mere mention, such as `nyl plan`, is not a step to run."""
 HELP_TEXTS = NYL / "cli/shared/usage.py"
-
-
-def literal_fixes() -> Iterator[str]:
-    """The literal fixes in the code that creates errors and diagnostics."""
-    for file in sorted(NYL.rglob("*.py")):
-        source = file.read_bytes()
-        if b"NylError(" not in source and b"Diagnostic(" not in source:
-            continue
-        for node in ast.walk(ast.parse(source)):
-            if isinstance(node, ast.Call) and getattr(node.func, "id", "") in ("NylError", "Diagnostic"):
-                yield from (text for argument in node.args[2:3] for text in _texts(argument))
-
-
-def _texts(node: ast.expr) -> Iterator[str]:
-    if isinstance(node, ast.Constant) and isinstance(node.value, str):
-        yield node.value
-    elif isinstance(node, ast.JoinedStr):
-        yield "".join(part.value if isinstance(part, ast.Constant) else "{}" for part in node.values)
-    elif isinstance(node, ast.Call) and getattr(node.func, "id", "") == "Sentence":
-        yield "".join(next(_texts(part), "{}") for part in node.args)
 
 
 def untyped_commands(source: str) -> list[int]:
@@ -46,7 +24,7 @@ def untyped_commands(source: str) -> list[int]:
     exempt |= {node.value for node in nodes if isinstance(node, ast.keyword) and node.arg == "help"}
     exempt |= {node.args[0] for node in nodes if isinstance(node, ast.Call) and ast.unparse(node.func) == "re.compile"}
     strings = (node for node in nodes if isinstance(node, ast.Constant | ast.JoinedStr) and node not in exempt)
-    return sorted({node.lineno for node in strings if any(map(UNTYPED_COMMAND.search, _texts(node)))})
+    return sorted({node.lineno for node in strings if any(map(UNTYPED_COMMAND.search, texts_in(node)))})
 
 
 def test_fixes_are_imperatives_in_lower_case_without_a_full_stop() -> None:

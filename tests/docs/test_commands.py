@@ -9,7 +9,7 @@ import click
 import pytest
 
 from nyl.cli.root import root
-from tests.core.test_fixes import literal_fixes
+from tests.support.fixes import literal_fixes
 
 ROOT = Path(__file__).parents[2]
 PAGES = sorted([ROOT / "README.md", ROOT / "CHANGELOG.md", *ROOT.glob("docs/**/*.md"), *ROOT.glob("examples/**/*.md")])

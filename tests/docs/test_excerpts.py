@@ -1,6 +1,6 @@
 """A code block that starts with the path of an example's file must quote that file."""
 
-from tests.docs.test_pages import HANDWRITTEN
+from tests.docs.handwritten import HANDWRITTEN
 from tests.support.manual import ROOT, blocks
 
 

@@ -5,14 +5,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from scripts.reference import NOTICE
-from tests.support.manual import ROOT, blocks
+from tests.docs.handwritten import HANDWRITTEN
+from tests.support.manual import blocks
 
-HANDWRITTEN = [
-    page.relative_to(ROOT).as_posix()
-    for page in sorted(ROOT.glob("docs/**/*.md"))
-    if not page.read_text("utf-8").startswith(NOTICE)
-]
 TUTORIALS = ("docs/getting-started/", "docs/guide/")
 
 

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.docs.test_pages import HANDWRITTEN
+from tests.docs.handwritten import HANDWRITTEN
 from tests.support.manual import ROOT, blocks
 
 # Some units are templates or part of a shell script, so they cannot be parsed as YAML.

@@ -9,10 +9,10 @@ import pytest
 from scripts.soaking import against
 from scripts.soaking.comparison import Skip, reason_to_skip, regressions
 from scripts.soaking.releases import ReleaseError, resolve
-from scripts.versions import COMMITS
 from tests.scenarios.histories.enumeration import all_histories
 from tests.scenarios.histories.model import Resource
 from tests.scenarios.histories.runner import Result, Runner
+from tests.support.versions import COMMITS
 from tests.support.worlds.world import World
 
 DB = Resource("db", "Command", "v2", ("key",))

@@ -7,10 +7,10 @@ import json
 
 import pytest
 
-from tests.scenarios.recovery.test_takeover import dying_pair
 from tests.support.faults.crashes import die_at, kill, open_gate, runs, start_until
 from tests.support.worlds.copies import copied
 from tests.support.worlds.declarations import from_unit
+from tests.support.worlds.takeovers import dying_pair
 from tests.support.worlds.world import World
 
 pytestmark = pytest.mark.slow

@@ -15,6 +15,7 @@ from nyl.units.context import UnitContext
 from nyl.units.driver import Driver, ReceiptFacts, ResolvedUnit, TeardownOrder
 from nyl.units.execution import execute, inspect, plan, plan_teardown, tear_down, verify
 from nyl.units.outcomes import InspectOutcome, Outcome, PlanOutcome, TeardownOutcome, VerifyOutcome
+from nyl.units.streams import Transcript
 from tests.support.environment import SYSTEM_PATH
 
 NO_RECEIPT = ReceiptFacts()
@@ -136,3 +137,12 @@ def is_running(pid: int) -> bool:
     """Whether a process runs; one that only waits to be reaped does not."""
     listed = subprocess.run(["ps", "-o", "stat=", "-p", str(pid)], capture_output=True, text=True, check=False)
     return listed.stdout.strip()[:1] not in ("", "Z", "X")
+
+
+def shown(data: bytes, size: int, *secrets: str) -> list[str]:
+    lines: list[str] = []
+    transcript = Transcript(lines.append, Masker(secrets))
+    for start in range(0, len(data), size):
+        transcript.feed(data[start : start + size])
+    transcript.close()
+    return lines

@@ -11,7 +11,7 @@ from nyl.units.context import capturing_script
 from nyl.units.outcomes import Planned
 from nyl.units.public_outcomes import masked, public_plan
 from nyl.units.streams import LONGEST_LINE, LastLines, MaskedStream, Transcript
-from tests.units.test_transcript import shown
+from tests.units.building import shown
 
 
 @pytest.fixture(autouse=True)

@@ -4,20 +4,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from nyl.core.masking import Masker
-from nyl.units.streams import LONGEST_LINE, Transcript
-from tests.units.building import Bench
+from nyl.units.streams import LONGEST_LINE
+from tests.units.building import Bench, shown
 
 SECRET = "correct-hörse-battery"
-
-
-def shown(data: bytes, size: int, *secrets: str) -> list[str]:
-    lines: list[str] = []
-    transcript = Transcript(lines.append, Masker(secrets))
-    for start in range(0, len(data), size):
-        transcript.feed(data[start : start + size])
-    transcript.close()
-    return lines
 
 
 @pytest.mark.parametrize("size", [1, 2, 3, 5, 7, 1000])

@@ -6,6 +6,7 @@ flag for each mutant that would have changed its operand's value.
 
 import ast
 import mmap
+import os
 import sys
 from collections.abc import Sequence
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
@@ -69,6 +70,11 @@ class Probes:
             return None
         spec.loader = _Loader(name, spec.origin, self, _OFFSETS[module])
         return spec
+
+
+def install_inherited() -> None:
+    """In the warm process, install the probes of the pytest process that started it."""
+    Probes(Path(os.environ["NYL_TEST_PROBES"])).install()
 
 
 class _Loader(SourceFileLoader):

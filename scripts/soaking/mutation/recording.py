@@ -16,6 +16,7 @@ _FILE = Path(_FOLDER.name) / "probes"
 
 # This must happen on import, because pytest imports conftest.py, and thereby nyl, before it calls a hook.
 os.environ["NYL_TEST_PROBES"] = str(_FILE)
+os.environ["NYL_TEST_IMPORT_HOOK"] = "scripts.soaking.mutation.probes:install_inherited"
 PROBES = Probes(_FILE)
 PROBES.install()
 RESULTS = Results()

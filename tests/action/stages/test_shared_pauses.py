@@ -3,7 +3,7 @@
 import pytest
 
 from nyl.action.stages.shared_pauses import has_undone
-from tests.engine.rules.rollbacks.test_pauses import Ancestry, pause_after
+from tests.support.source_positions import Ancestry, pause_after
 
 
 @pytest.mark.parametrize(

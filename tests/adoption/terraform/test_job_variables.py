@@ -16,7 +16,7 @@ from nyl.adoption.terraform.variable_reviews import (
 )
 from nyl.project.github_settings import GitHubSettings
 from nyl.units.terraform.root_module import RootModule
-from tests.units.terraform.analysis.test_input_discovery import tree_of
+from tests.support.source_trees import tree_of
 
 WORKFLOW = ".github/workflows/deploy.yml"
 SECRET = "TF_VAR_user: ${{ secrets.USER }}\n"

@@ -15,7 +15,7 @@ from nyl.project.config import load_config
 from nyl.units.outcomes import Failed, FailureCategory
 from nyl.units.remedies import plan_remedy
 from nyl.units.terraform.root_module import RootModule
-from tests.units.terraform.analysis.test_input_discovery import tree_of
+from tests.support.source_trees import tree_of
 
 WORKFLOW = ".github/workflows/deploy.yml"
 

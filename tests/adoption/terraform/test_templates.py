@@ -10,7 +10,7 @@ from nyl.adoption.terraform.templates import enabled_environments, fields_yaml, 
 from nyl.adoption.terraform.units import ProposedUnit, TargetEnvironments
 from nyl.project.templating.templates import Templates, TemplateText
 from nyl.units.terraform.root_module import RootModule
-from tests.units.terraform.analysis.test_input_discovery import tree_of
+from tests.support.source_trees import tree_of
 
 
 def rendered(text: str, environment: str) -> Any:

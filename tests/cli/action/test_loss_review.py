@@ -10,8 +10,8 @@ from nyl.engine.model.stops import Cause
 from nyl.engine.rules.plans.comment_approvals import CommentApproval, Objection
 from nyl.engine.rules.plans.permissions import SeenPlan
 from nyl.engine.rules.plans.reviewed_plan import ShownUnit
-from tests.cli.action.test_review import DIGEST, approval, step
-from tests.engine.rules.plans.test_confirmations import DELETION, stopped
+from tests.cli.action.review_inputs import DIGEST, approval, step
+from tests.support.stopped_reports import DELETION, stopped
 
 PROCESS = SimpleNamespace(environ={})
 

@@ -8,8 +8,8 @@ import pytest
 import yaml
 
 from nyl.project.config import load_config
+from nyl.project.templating.jinja import TemplateEngine
 from tests.driver_package.installed import laid_out_at
-from tests.project.templating.test_escaping import ENGINE
 from tests.support.manual import blocks, code_block, follow
 from tests.support.worlds.world import World
 
@@ -55,7 +55,7 @@ def test_the_template_renders_as_shown():
     template, rendered, _ = (block.text for block in blocks("docs/reference/templates.md"))
     values = {"domain": "example.com", "replicas": 3, "zones": ["a", "b"]}
 
-    assert yaml.safe_load(ENGINE.at({"values": values}).render(template)) == yaml.safe_load(rendered)
+    assert yaml.safe_load(TemplateEngine().at({"values": values}).render(template)) == yaml.safe_load(rendered)
 
 
 def test_the_settings_are_valid():

@@ -21,6 +21,7 @@ from tests.project.repositories import commit_all, new_repository
 from tests.support.environment import clean_environment
 from tests.support.kubernetes.charts import MemoryTree
 from tests.support.kubernetes.tools import helm, tool_path
+from tests.support.tools import tool
 
 PLACE = Location("apps/web.yaml", 5)
 
@@ -83,3 +84,10 @@ def committed(root: Path, files: Mapping[str, str]) -> Repository:
         (root / path).write_text(text, "utf-8")
     commit_all(repository)
     return repository
+
+
+def kustomize(path: str) -> Manifest:
+    tool("kustomize")
+    return manifest(
+        {"apiVersion": "k8s.nyl/v1", "kind": "Kustomize", "metadata": {"name": "a"}, "spec": {"path": path}}
+    )

@@ -8,8 +8,7 @@ import pytest
 from nyl.core.diagnostics import NylError
 from nyl.kubernetes.expansion.kustomize import git_reference
 from nyl.kubernetes.expansion.references import ExpandedRelease
-from nyl.kubernetes.model.manifests import Manifest
-from tests.kubernetes.expansion.building import committed, expand, helm_chart, manifest
+from tests.kubernetes.expansion.building import committed, expand, helm_chart, kustomize, manifest
 from tests.support.kubernetes.charts import below, chart_files
 from tests.support.servers.chart_server import chart_server
 from tests.support.tools import tool
@@ -24,13 +23,6 @@ FILES = {
     "prod/plugin.yaml": "{apiVersion: builtin, kind: PatchTransformer, metadata: {name: p}, path: patch.yaml}",
     "prod/patch.yaml": CONFIG.replace("legend", "patched"),
 }
-
-
-def kustomize(path: str) -> Manifest:
-    tool("kustomize")
-    return manifest(
-        {"apiVersion": "k8s.nyl/v1", "kind": "Kustomize", "metadata": {"name": "a"}, "spec": {"path": path}}
-    )
 
 
 @pytest.mark.tools

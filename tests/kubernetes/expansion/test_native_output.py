@@ -15,8 +15,7 @@ from nyl.core.diagnostics import NylError
 from nyl.kubernetes.expansion.references import ExpansionContext, ExpansionProject
 from nyl.project.config import HelmRepository
 from nyl.project.secrets import VariableSecrets
-from tests.kubernetes.expansion.building import expand, expander, helm_chart
-from tests.kubernetes.expansion.test_kustomize import kustomize
+from tests.kubernetes.expansion.building import expand, expander, helm_chart, kustomize
 from tests.support.environment import clean_environment
 from tests.support.kubernetes.charts import CONFIG_MAP, MemoryTree, below, chart_files, packed
 from tests.support.kubernetes.tools import HELM_VERSIONS, helm, tool_path

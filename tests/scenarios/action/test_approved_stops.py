@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from tests.scenarios.action.test_deploy_operation import summary
-from tests.scenarios.action.test_repairs import REFS, deploy_hotfix, live, release
+from tests.scenarios.action.hotfixes import REFS, deploy_hotfix, live, release
 from tests.support.actions.hosting import Hosting
+from tests.support.actions.summaries import printed_digests, summary
 from tests.support.servers.git_host import serve_git_host
 
 
@@ -25,12 +25,6 @@ def first(world):
     release(world, "v2").commit()
     world.reconcile("-e", "staging")
     return commit
-
-
-def printed_digests(github):
-    """Return the value for `digests` in the last job's instructions."""
-    inline, fenced = re.findall(r"`digests: ([^`]+)`|set `digests` to:\s+```\w*\n(.+)", summary(github))[-1]
-    return inline or fenced
 
 
 def approve(github, digests):

@@ -4,12 +4,13 @@ import re
 
 import pytest
 
+from tests.scenarios.action.operations import deploy, live, release, start
 from tests.support import tools
 from tests.support.actions.hosting import Hosting
+from tests.support.actions.summaries import follow, summary
 from tests.support.servers.git_host import serve_git_host
 from tests.support.worlds.declarations import resource
 
-STEP = re.compile(r"\[`([\w-]+)`\]\(\S+\) workflow(?: from the branch `(\w+)`)? with ((?:(?:, )?`\w+: [^`]+`)+)")
 MODULE = 'terraform {\n  backend "local" {}\n}\nresource "terraform_data" "task" { triggers_replace = "%s" }\n'
 DISK = 'resource "terraform_data" "disk" {}\n'
 
@@ -18,44 +19,6 @@ DISK = 'resource "terraform_data" "disk" {}\n'
 def github(world):
     with serve_git_host(world) as host:
         yield Hosting(host)
-
-
-def summary(github):
-    return "".join(step.summary for step in github.jobs[-1].steps)
-
-
-def follow(github, text, opening):
-    """Start the workflows of the paragraph that contains `opening`, and return whether the last one passed."""
-    [paragraph] = [line for line in text.splitlines() if opening in line and "Fix:" not in line]
-    first_job = len(github.jobs)
-    results = []
-    for workflow, branch, inputs in STEP.findall(paragraph.replace("<text>", "rollback")):
-        results.append(github.dispatch(workflow, branch or "main", **dict(re.findall(r"`(\w+): ([^`]+)`", inputs))))
-    reports = "".join(step.summary for job in github.jobs[first_job:] for step in job.steps)
-    assert not re.search("nyl-approve|nyl-reconcile", re.sub("merge a fix and then run .*", "", reports)), reports
-    assert all(results[:-1]), reports
-    return results[-1]
-
-
-def deploy(github, revision, environment="production", operation="deploy", **form):
-    form |= {"operation": operation, "environment": environment, "revision": revision, "reason": "Test"}
-    return github.dispatch("nyl-operate", **form)
-
-
-def release(world, version, **spec):
-    """Declare a version of `app`. The version `bad` fails in production."""
-    script = f'echo {version} > {world.tmp}/live-$1; [ "{version}-$1" != bad-production ]'
-    return world.unit("app", script=script, arguments=["{{ environment.metadata.name }}"], **spec)
-
-
-def live(world):
-    return (world.tmp / "live-production").read_text().strip()
-
-
-def start(world, *environments):
-    world.nyl("init", "--github")
-    world.initialise(*environments)
-    return world.git("rev-parse", "HEAD")
 
 
 @pytest.mark.long

@@ -10,19 +10,11 @@ from nyl.cli.main import run_and_continue
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.engine.planning import planner
+from tests.scenarios.action.planning_steps import step
 from tests.support import tools
-from tests.support.actions.files import RunnerFiles
 from tests.support.worlds.remote_states import declare_root, remote_state, state_path
 
 REGIONS = ("ap", "eu", "us")
-
-
-def step(world, stages, **inputs):
-    """Return a step's files and variables."""
-    files = RunnerFiles.create(world.tmp / f"step-{len(list(world.tmp.glob('step-*')))}")
-    variables = {f"NYL_ACTION_{name.upper()}": value for name, value in inputs.items()}
-    variables |= {"NYL_ACTION_PLAN_STAGES": json.dumps(stages), "RUNNER_TEMP": str(world.tmp)}
-    return files, variables | files.variables()
 
 
 def plan_stages(world, *stages, **inputs):

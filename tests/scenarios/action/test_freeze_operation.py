@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from tests.scenarios.action.test_deploy_operation import live, release, start, summary
-from tests.scenarios.action.test_rollback_operation import first_release, promote, roll_back, ship
+from tests.scenarios.action.operations import first_release, live, promote, release, roll_back, ship, start
 from tests.support.actions.hosting import Hosting
+from tests.support.actions.summaries import summary
 from tests.support.faults.interruptions import suspend_at
 from tests.support.servers.git_host import serve_git_host
 from tests.support.worlds import pipeline

@@ -14,11 +14,11 @@ from tempfile import mkdtemp
 import pytest
 import yaml
 
-from tests.scenarios.action.test_deploy_operation import STEP, summary
-from tests.scenarios.action.test_unseen_losses import CHECKOUT, OwnWorkflow, step
+from tests.scenarios.action.own_workflows import CHECKOUT, OwnWorkflow, step
 from tests.support import tools
 from tests.support.actions.hosting import Hosting
 from tests.support.actions.runner import ACTION
+from tests.support.actions.summaries import STEP, summary
 from tests.support.process.terminals import in_shell
 from tests.support.servers.git_host import serve_git_host
 from tests.support.worlds import stacks

@@ -4,23 +4,18 @@ import shlex
 
 import pytest
 
+from tests.scenarios.action.staged_releases import PROMOTED, release
 from tests.support.actions.hosting import Hosting
 from tests.support.servers.git_host import serve_git_host
 from tests.support.worlds.declarations import from_unit, resource
 
 FIRST = "Validate and plan"
-PROMOTED = {"fromPromotion": {"path": "release"}}
 
 
 @pytest.fixture
 def github(world):
     with serve_git_host(world) as host:
         yield Hosting(host, reviewed=("prod",))
-
-
-def release(world, name, version, **spec):
-    script = f"echo {version} > {world.tmp}/{name}-$1"
-    return world.unit(name, script=script, arguments=["{{ environment.metadata.name }}"], idempotent=True, **spec)
 
 
 def live(world, environment):

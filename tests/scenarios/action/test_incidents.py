@@ -5,8 +5,8 @@ import re
 import pytest
 
 from tests.compatibility.snapshot import FIXTURE
-from tests.scenarios.action.test_deploy_operation import STEP, summary
 from tests.support.actions.hosting import Hosting
+from tests.support.actions.summaries import STEP, summary
 from tests.support.servers.git_host import serve_git_host
 from tests.support.worlds import pipeline
 

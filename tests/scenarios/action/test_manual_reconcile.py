@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from tests.scenarios.action.test_early_plans import step
+from tests.scenarios.action.planning_steps import step
 from tests.support.actions.hosting import Hosting
 from tests.support.servers.git_host import serve_git_host
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.scenarios.recovery.test_production_drift import declare, edit_pool, live, promotion_path
 from tests.support.actions.hosting import Hosting
 from tests.support.servers.git_host import serve_git_host
+from tests.support.worlds.drift import declare, edit_pool, live, promotion_path
 
 pytestmark = pytest.mark.long
 

@@ -4,7 +4,9 @@ import re
 
 import pytest
 
+from tests.scenarios.action.operations import plan_only
 from tests.support.actions.hosting import Hosting
+from tests.support.actions.summaries import next_inputs, summary
 from tests.support.servers.git_host import serve_git_host
 from tests.support.worlds import pipeline
 from tests.support.worlds.declarations import resource
@@ -16,22 +18,6 @@ PROMOTED = {"fromPromotion": {"path": pipeline.PATH}}
 def github(world):
     with serve_git_host(world) as host:
         yield Hosting(host)
-
-
-def plan_only(github, workflow, **form):
-    """Start a run that must change nothing, and return whether it passed."""
-    state = github.world.state_refs()
-    passed = github.dispatch(workflow, **form, **{"plan-only": "true"})
-    assert (github.gates, github.world.state_refs()) == ([], state)
-    return passed
-
-
-def summary(github):
-    return "".join(step.summary for step in github.jobs[-1].steps)
-
-
-def next_inputs(github):
-    return dict(re.findall(r"(?m)^    (\S+): (.+)", summary(github).partition("This run changed nothing")[2]))
 
 
 @pytest.mark.long

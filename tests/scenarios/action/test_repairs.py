@@ -4,12 +4,12 @@ import re
 
 import pytest
 
-from tests.scenarios.action.test_deploy_operation import follow, summary
+from tests.scenarios.action.hotfixes import REFS, deploy_hotfix, live, release
 from tests.support.actions.hosting import Hosting
+from tests.support.actions.summaries import follow, summary
 from tests.support.servers.git_host import serve_git_host
 from tests.support.worlds import pipeline
 
-REFS = ["main", "hotfix"]
 REMOVAL = "These units go back: web"
 
 
@@ -17,23 +17,6 @@ REMOVAL = "These units go back: web"
 def github(world):
     with serve_git_host(world) as host:
         yield Hosting(host)
-
-
-def release(world, version):
-    script = f"echo {version} > {world.tmp}/live-$1"
-    return world.unit("web", script=script, arguments=["{{ environment.metadata.name }}"], idempotent=True)
-
-
-def live(world):
-    return (world.tmp / "live-staging").read_text().strip()
-
-
-def deploy_hotfix(world, environment="staging"):
-    world.git("checkout", "-b", "hotfix")
-    hotfix = release(world, "fixed").commit(branch="hotfix")
-    world.git("checkout", "main")
-    world.reconcile("-e", environment, "--source", hotfix)
-    return hotfix
 
 
 def reapply(github, unit="web"):

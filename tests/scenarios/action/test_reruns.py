@@ -2,9 +2,10 @@
 
 import pytest
 
-from tests.scenarios.action.test_deploy_operation import deploy, live, release, start, summary
+from tests.scenarios.action.operations import deploy, live, release, start
 from tests.support.actions.events import push
 from tests.support.actions.hosting import Hosting
+from tests.support.actions.summaries import summary
 from tests.support.servers.git_host import serve_git_host
 from tests.support.worlds import pipeline
 

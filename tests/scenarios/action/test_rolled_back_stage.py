@@ -4,8 +4,9 @@ import re
 
 import pytest
 
-from tests.scenarios.action.test_deploy_operation import STEP, deploy, live, release, start, summary
+from tests.scenarios.action.operations import deploy, live, release, start
 from tests.support.actions.hosting import Hosting
+from tests.support.actions.summaries import STEP, summary
 from tests.support.servers.git_host import serve_git_host
 
 pytestmark = pytest.mark.long

@@ -7,9 +7,9 @@ import zipfile
 
 import pytest
 
-from tests.scenarios.action.test_deploy_operation import follow
 from tests.support.actions.hosting import Hosting
 from tests.support.actions.notifications import completed_run, notify
+from tests.support.actions.summaries import follow
 from tests.support.manual import ROOT, check_listed_files
 from tests.support.servers.git_host import serve_git_host
 from tests.support.servers.image_registry import buildah_environment, image_registry

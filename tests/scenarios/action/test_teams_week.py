@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from tests.scenarios.action.test_held_stages import PROMOTED, release
+from tests.scenarios.action.staged_releases import PROMOTED, release
 from tests.support.actions.hosting import Hosting
 from tests.support.servers.git_host import serve_git_host
 from tests.support.worlds.declarations import resource

@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from tests.scenarios.action.test_deploy_operation import live, release, start, summary
-from tests.scenarios.action.test_rollback_operation import plan_summary, roll_back
+from tests.scenarios.action.operations import live, release, roll_back, start
 from tests.support.actions.hosting import Hosting
+from tests.support.actions.summaries import plan_summary, summary
 from tests.support.servers.git_host import serve_git_host
 
 pytestmark = pytest.mark.long

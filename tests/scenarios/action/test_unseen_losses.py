@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.scenarios.action.own_workflows import CHECKOUT, OwnWorkflow, step
 from tests.support import tools
-from tests.support.actions.hosting import Hosting
 from tests.support.actions.runner import ACTION
 from tests.support.manual import code_block
 from tests.support.servers.git_host import serve_git_host
@@ -24,22 +24,8 @@ COPY = BACKEND + 'variable "disk" {}\nresource "random_id" "copy" {\n  byte_leng
 TASK = BACKEND + 'resource "terraform_data" "task" { triggers_replace = "app:%d" }\n'
 MANUAL = yaml.load(code_block("docs/integrations/action.md", "on:\n"), yaml.BaseLoader)
 PLAN, DEPLOY = MANUAL["jobs"].values()
-CHECKOUT = {"uses": "actions/checkout@v5"}
 REPORT = "${{ steps.plan.outputs.report }}"
 STOP = "it would replace random_id.disk, which can lose data and needs a review"
-
-
-class OwnWorkflow(Hosting):
-    """Runs `plan.yml` for a pull request, and `deploy.yml` for a push."""
-
-    def _trigger(self, workflow, event, branch):
-        return super()._trigger("plan" if event.name == "pull_request" else "deploy", event, branch)
-
-
-def step(command, **inputs):
-    inputs = {name.replace("_", "-"): value for name, value in inputs.items()}
-    selection = {} if "selector" in inputs else {"environment": "dev"}
-    return {"id": command, "uses": "OWNER/nyl@COMMIT", "with": {"command": command, **selection, **inputs}}
 
 
 def with_jobs(**jobs):

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from tests.scenarios.drivers.test_remote_state_secrets import printed
+from tests.scenarios.drivers.leaks import printed
 from tests.support import tools
 from tests.support.secrets import written
 from tests.support.worlds.remote_states import declare_root, remote_state, state_path, write_root

@@ -5,7 +5,7 @@ import signal
 import pytest
 import yaml
 
-from tests.scenarios.drivers.test_terraform import objects
+from tests.scenarios.drivers.leaks import objects
 from tests.support import tools
 from tests.support.worlds.declarations import from_unit, resource
 from tests.support.worlds.policies import (

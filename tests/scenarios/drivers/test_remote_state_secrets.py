@@ -7,6 +7,7 @@ import re
 import pytest
 import yaml
 
+from tests.scenarios.drivers.leaks import printed
 from tests.support import tools
 from tests.support.servers.state_server import state_server
 from tests.support.worlds.declarations import resource
@@ -68,16 +69,6 @@ def write_reader(request, world):
             spec = {"source": {"path": name}, "backend": settings}
             world.write(f"units/{name}.yaml", resource("units.gitops.nyl/v1", kind, name, spec))
         yield write
-
-
-def printed(world, command, *options, exits=0, environment="dev"):
-    """Run a command, and return its log and reports, which must not have a password."""
-    markdown = world.tmp / "report.md"
-    consent = ["--yes"] if command == "reconcile" else []
-    done = world.report(command, "-e", environment, *options, *consent, f"--report=markdown:{markdown}", exits=exits)
-    text = done.stdout + done.stderr + markdown.read_text()
-    assert "canary" not in text
-    return text
 
 
 def test_a_password_is_masked_in_an_error_and_in_the_teardown_of_a_removed_reader(world, write_reader):

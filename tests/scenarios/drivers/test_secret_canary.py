@@ -3,10 +3,10 @@
 import json
 from pathlib import Path
 
-from tests.scenarios.drivers.test_driver_packages import GROUP, install
 from tests.support import tools
 from tests.support.secrets import written
 from tests.support.worlds.declarations import resource
+from tests.support.worlds.gadgets import GROUP, install
 from tests.support.worlds.world import World
 
 SECRET = "canary<quartz>&value"

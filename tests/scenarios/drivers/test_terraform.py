@@ -4,12 +4,13 @@ import json
 import os
 import re
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from tests.scenarios.drivers.leaks import objects
 from tests.support import tools
 from tests.support.worlds import stacks
 from tests.support.worlds.declarations import from_unit, resource
@@ -73,13 +74,6 @@ def attributes(state: Path) -> dict[str, dict[str, Any]]:
     """What a state holds of each resource, by name."""
     resources = json.loads(state.read_text())["resources"]
     return {each["name"]: each["instances"][0]["attributes"] for each in resources}
-
-
-def objects(world: World) -> Iterator[bytes]:
-    """Every object of the project's repository and of its remote, whether or not anything refers to it."""
-    for repository in (world.root / ".git", world.origin):
-        listing = ["git", "--git-dir", repository, "cat-file", "--batch", "--batch-all-objects"]
-        yield subprocess.run(listing, check=True, capture_output=True).stdout
 
 
 def test_two_modules_from_nothing_to_nothing(world: World) -> None:

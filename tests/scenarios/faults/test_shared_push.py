@@ -8,9 +8,9 @@ import pytest
 import yaml
 
 from nyl.core.clock import Instant
-from tests.scenarios.runs.test_waves import gated, until
 from tests.support.faults.effects import FLEET, EffectsWorld
 from tests.support.faults.effects_check import uncertain_units
+from tests.support.faults.gates import gated, until
 from tests.support.process.forks import Faults
 from tests.support.process.warm import warm_forks
 from tests.support.worlds.world import World

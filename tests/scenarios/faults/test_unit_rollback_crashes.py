@@ -4,10 +4,10 @@ import shutil
 
 import pytest
 
-from tests.scenarios.faults.test_local_crashes import Local
-from tests.scenarios.promotion.test_rollback_command import commands, paste
-from tests.scenarios.promotion.test_unit_rollbacks import MAILER, Services
+from tests.scenarios.faults.local_work import Local
+from tests.support.printed_commands import commands, paste
 from tests.support.process.warm import warm_forks
+from tests.support.worlds.rollbacks import MAILER, Services
 
 ROLLBACK = ("rollback", "-e", "prod", *MAILER, "--yes")
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.scenarios.lifecycle.test_unfinished_changes import cloud, declare, deploy, remove
+from tests.scenarios.lifecycle.file_cloud import cloud, declare, deploy, remove
 from tests.support.faults.crashes import open_gate, start_until, waits
 from tests.support.tools import tofu
 from tests.support.worlds.copies import copied

@@ -5,10 +5,10 @@ import shutil
 import pytest
 import yaml
 
-from tests.scenarios.drivers.test_driver_packages import DRIVER, gadget, install
 from tests.support.servers.state_server import state_server
 from tests.support.tools import tofu
 from tests.support.worlds.declarations import from_unit
+from tests.support.worlds.gadgets import DRIVER, gadget, install
 from tests.support.worlds.stacks import environments, module, resource_ids, stack, tfstate
 
 CLAIMED, CHANGED = "NYL-RESOURCE-CLAIMED", "NYL-RESOURCE-CHANGED"

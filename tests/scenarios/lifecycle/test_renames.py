@@ -7,22 +7,14 @@ from typing import Any
 import pytest
 
 from nyl.git.remote.remotes import FETCH_OPTIONS
+from tests.scenarios.lifecycle.logged_units import declare, results
 from tests.support import tools
 from tests.support.faults.crashes import die_in
 from tests.support.faults.flaky_git import BRIEF, FlakyGit
 from tests.support.worlds.copies import copied
-from tests.support.worlds.declarations import command, from_unit, resource
+from tests.support.worlds.declarations import from_unit, resource
 from tests.support.worlds.publications import PublicationWorld
 from tests.support.worlds.world import World
-
-LOG = '>> "${HOME%/*}/ran.log"'
-
-
-def declare(world: World, name: str, resource: str = "bucket", **spec: Any) -> World:
-    """Declares the unit that manages `resource`. Its spec does not depend on its name."""
-    create = f"""echo +{resource} {LOG}; echo '{{"id": "1"}}' > "$NYL_OUTPUTS"; test ! -e "$HOME/fail" """
-    spec = {"teardown": ["sh", "-c", f"echo -{resource} {LOG}"], "outputs": {"id": {"type": "string"}}, **spec}
-    return world.write(f"units/{resource}.yaml", command(name, ["sh", "-c", create], **spec))
 
 
 def rename(world: World, **spec: Any) -> World:
@@ -33,12 +25,6 @@ def rename(world: World, **spec: Any) -> World:
 def observed(world: World, unit: str, environment: str = "dev") -> tuple[str, Any]:
     document = world.stored(f"observed/units/{unit}.yaml", environment=environment)
     return document["unit"]["uid"], document["receipt"]
-
-
-def results(world: World, *options: str, exits: int = 0) -> dict[str, str]:
-    units = world.reconcile(*options, exits=exits).environment()["units"]
-    world.nyl("state", "check", "-e", "dev")
-    return {name: each["result"] for name, each in units.items()}
 
 
 @pytest.fixture

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.scenarios.lifecycle.test_renames import LOG, declare, results
+from tests.scenarios.lifecycle.logged_units import LOG, declare, results
 from tests.support.faults.crashes import die_in
 from tests.support.tools import tofu
 from tests.support.worlds.stacks import environments, module, resource_ids, stack

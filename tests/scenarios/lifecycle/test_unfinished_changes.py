@@ -2,33 +2,14 @@
 
 import pytest
 
+from tests.scenarios.lifecycle.file_cloud import cloud, declare, deploy, remove
 from tests.support.faults.crashes import die_in
 from tests.support.worlds.copies import copied
-from tests.support.worlds.declarations import command, from_unit
+from tests.support.worlds.declarations import from_unit
 
 pytestmark = pytest.mark.long
 
-CLOUD = '"${HOME%/*}"/cloud'
 TEARDOWN = ("teardown", "-e", "dev", "--all", "--reason", "Unused")
-
-
-def declare(world, name, resource=None, *, version=1, fails=False, uses=(), environment="dev", **spec):
-    """Declare a script that writes a resource, and then fails if asked to."""
-    path = f"{CLOUD}/{resource or name}"
-    script = (
-        f"mkdir -p {CLOUD}; echo {version} > {path}; echo {name} >> {CLOUD}/../ran.log; {'false' if fails else 'true'}"
-    )
-    script += f"""; echo '{{"id": "{resource or name}"}}' > "$NYL_OUTPUTS\""""
-    arguments = [from_unit(producer, "id") for producer in uses]
-    spec = {"teardown": f"rm {path}", "outputs": {"id": {"type": "string"}}} | spec
-    text = command(name, ["sh", "-ec", script, *arguments], {"in": environment}, **spec)
-    return world.write(f"units/{name}.yaml", text)
-
-
-def remove(world, *names):
-    for name in names:
-        world.remove(f"units/{name}.yaml")
-    return world
 
 
 def revert(world):
@@ -36,17 +17,8 @@ def revert(world):
     world.forget().commit("Revert")
 
 
-def cloud(world):
-    return {path.name: int(path.read_text()) for path in (world.tmp / "cloud").iterdir()}
-
-
 def recover(world, unit, option, **options):
     return world.nyl("recover", "-e", "dev", "--unit", unit, option, "--reason", "Checked", **options)
-
-
-def deploy(world, *arguments, exits=0):
-    world.commit()
-    return world.reconcile("--allow-teardown", *arguments, exits=exits)
 
 
 @pytest.fixture

@@ -2,11 +2,11 @@
 
 import pytest
 
-from tests.scenarios.promotion.test_rollback_command import SOURCES, commands, paste
-from tests.scenarios.promotion.test_unit_rollbacks import HELD, MAILER, WAITS, Services, broken, fix_of, published
 from tests.support import tools
+from tests.support.printed_commands import commands, fix_of, paste
 from tests.support.worlds.declarations import resource
 from tests.support.worlds.publications import PublicationWorld
+from tests.support.worlds.rollbacks import HELD, MAILER, SOURCES, WAITS, Services, broken, published
 from tests.support.worlds.sops import encrypt, set_secret
 from tests.support.worlds.trees import WEB
 

@@ -1,39 +1,14 @@
 """A freeze stops deployments and promotions, and each printed command does what was first asked for."""
 
 import re
-import shlex
 
 import pytest
 
-from tests.support.worlds.declarations import resource
+from tests.support.printed_commands import printed
+from tests.support.worlds.freezes import FROZEN, URGENT, deployed, freeze, live, promoted, release
 from tests.support.worlds.world import World
 
-FROZEN = "NYL-ENVIRONMENT-FROZEN"
-URGENT = ("--ignore-freeze", "--reason", "Login is down")
-
-
-def release(world: World, version: str, **spec) -> World:
-    script = f"echo {version} > {world.tmp}/live-$1"
-    return world.unit("app", script=script, arguments=["{{ environment.metadata.name }}"], idempotent=True, **spec)
-
-
-def live(world: World, environment: str = "dev") -> str:
-    return (world.tmp / f"live-{environment}").read_text().strip()
-
-
-def freeze(world: World, *options: str, environment: str = "dev"):
-    return world.report("freeze", "-e", environment, "--reason", "Year-end close", *options)
-
-
-def printed(text: str, name: str) -> list[str]:
-    [line] = set(re.findall(rf"`nyl ({name} [^`]*)`", " ".join(text.split())))
-    return shlex.split(line.replace("<text>", "Urgent"))
-
-
-@pytest.fixture
-def deployed(world: World) -> World:
-    release(world.environment(protectedRefs=["main", "hotfix"]).unit("other"), "v1").initialise().reconcile()
-    return world.forget()
+__all__ = ["deployed", "promoted"]
 
 
 @pytest.fixture
@@ -41,20 +16,6 @@ def frozen(deployed: World) -> World:
     assert freeze(deployed).codes == set()
     release(deployed, "v2").commit()
     return deployed
-
-
-@pytest.fixture
-def promoted(world: World) -> World:
-    """`prod` runs v1, and `dev` has tested v2."""
-    ends = {"from": {"environment": "dev"}, "to": {"environment": "prod"}}
-    world.environment().environment("prod", source={"fromPromotion": {"path": "release"}})
-    world.write("paths.yaml", resource("gitops.nyl/v1", "PromotionPath", "release", ends))
-    release(world, "v1").initialise("dev", "prod").reconcile()
-    world.nyl("promote", "release")
-    world.reconcile("-e", "prod")
-    release(world, "v2").commit()
-    world.reconcile()
-    return world
 
 
 def test_a_reconcile_stops_until_the_freeze_ends(frozen: World) -> None:

@@ -4,9 +4,10 @@ from functools import partial
 
 import pytest
 
-from tests.scenarios.promotion.test_freezes import FROZEN, URGENT, deployed, freeze, live, printed, promoted, release
 from tests.support.faults import crashes
 from tests.support.faults.interruptions import suspend_at
+from tests.support.printed_commands import printed
+from tests.support.worlds.freezes import FROZEN, URGENT, deployed, freeze, live, promoted, release
 from tests.support.worlds.world import World
 
 __all__ = ["deployed", "promoted"]

@@ -2,10 +2,11 @@
 
 import pytest
 
-from tests.scenarios.promotion.test_rollback_command import SOURCES, Site, commands, paste
+from tests.support.printed_commands import commands, paste
 from tests.support.process.terminals import in_terminal
 from tests.support.worlds import pipeline
 from tests.support.worlds.declarations import from_unit
+from tests.support.worlds.rollbacks import SOURCES, Site
 
 long = pytest.mark.long
 WAITING = "awaiting-approval"

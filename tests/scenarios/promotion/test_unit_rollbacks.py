@@ -2,62 +2,15 @@
 
 import pytest
 
-from tests.scenarios.promotion.test_rollback_command import SOURCES, Site, commands, paste
 from tests.support import tools
+from tests.support.printed_commands import commands, fix_of, paste
 from tests.support.worlds import passwords, pipeline
 from tests.support.worlds.declarations import from_unit, resource
 from tests.support.worlds.publications import IMAGE, PublicationWorld
+from tests.support.worlds.rollbacks import HELD, MAILER, SOURCES, WAITS, Services, broken, published
 from tests.support.worlds.trees import WEB
 
 long = pytest.mark.long
-HELD = "NYL-UNIT-HELD"
-MAILER = ("--unit", "mailer")
-WAITS = (0, 2)
-"""The exit codes of a run in which only a held unit waits."""
-
-
-class Services(Site):
-    def services(self, **versions):
-        for name, version in versions.items():
-            self.script(name, version, idempotent=True)
-        return self
-
-    def declare(self, source="branch"):
-        self.environment("prod", source=SOURCES[source]).environment("dev")
-        if source == "promotion":
-            pipeline.declare_path(self, to={"environment": "prod"}, values={})
-        self.initialise("dev", "prod").release()
-        return self
-
-    def reads_image(self, name, **spec):
-        script = f"grep -o 'image-v[0-9]' \"$NYL_INPUTS\" >> '{self.tmp}/{name}-'$NYL_ENVIRONMENT"
-        return self.unit(name, script=script, values={"image": from_unit("build", "image")}, **spec)
-
-    def build(self, version):
-        return self.unit("build", writes={"image": f"image-{version}"}, idempotent=True)
-
-    def images(self, name):
-        return [line.removeprefix("image-") for line in self.live(name).split()]
-
-    def both(self):
-        return self.live("mailer", "portal")
-
-    def holds(self):
-        return {unit for unit, verdict in self.status().verdicts("prod").items() if verdict == "held"}
-
-    def status(self):
-        return self.report("status", "-e", "prod", exits=(0, 2, 3))
-
-
-def broken(tmp_path, source="branch"):
-    """One release has changed both `mailer` and `portal`."""
-    world = Services(tmp_path).services(mailer="v1", portal="v1").declare(source)
-    world.services(mailer="v2", portal="v2").release()
-    return world.forget()
-
-
-def fix_of(report, code):
-    return next(each["fix"] for each in report.diagnostics if each["code"] == code)
 
 
 @pytest.mark.parametrize("source", ["branch", pytest.param("promotion", marks=long)])
@@ -285,10 +238,6 @@ def test_a_terraform_deletion_waits_for_the_printed_approval(tmp_path):
     [approval] = commands(fix_of(stopped, "NYL-APPROVAL-MISSING"))
     paste(world, approval)
     assert ("disk" in (tmp_path / "mailer.tfstate").read_text(), world.live("portal")) == (False, "v2")
-
-
-def published(world):
-    return world.git("--git-dir", str(world.origin), "grep", "-h", "", "deploy")
 
 
 @long

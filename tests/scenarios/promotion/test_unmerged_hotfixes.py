@@ -3,8 +3,8 @@
 import pytest
 
 from tests.engine.rules.tables import table
-from tests.scenarios.promotion.test_pauses import printed_reconcile
 from tests.support.faults import crashes
+from tests.support.printed_commands import printed_reconcile
 from tests.support.worlds import pipeline
 from tests.support.worlds.copies import copied
 from tests.support.worlds.declarations import command

@@ -5,10 +5,11 @@ from functools import partial
 
 import pytest
 
-from tests.scenarios.promotion.test_freezes import deployed, live, printed, promoted, release
 from tests.support.faults import crashes
 from tests.support.faults.interruptions import cancel_at, suspend_at
 from tests.support.manual import run_script
+from tests.support.printed_commands import printed
+from tests.support.worlds.freezes import deployed, live, promoted, release
 from tests.support.worlds.world import World
 
 __all__ = ["deployed", "promoted"]

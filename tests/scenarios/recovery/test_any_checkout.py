@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.scenarios.recovery.test_takeover import dying_pair
 from tests.support.faults import crashes as deaths
 from tests.support.worlds.declarations import from_unit
+from tests.support.worlds.takeovers import dying_pair
 from tests.support.worlds.world import World
 
 _REASON = ("--reason", "checked")

@@ -2,10 +2,10 @@
 
 import yaml
 
-from tests.scenarios.recovery.test_takeover import dying_pair, summary
-from tests.scenarios.state.test_state_commands import moved
 from tests.support.faults import crashes as deaths
 from tests.support.faults.crashes import die_at
+from tests.support.worlds.moved_state import moved
+from tests.support.worlds.takeovers import dying_pair, summary
 from tests.support.worlds.world import World
 
 WRITERS = (

@@ -1,12 +1,12 @@
 """Production keeps a manual change until a person decides, and its releases continue meanwhile."""
 
 import shlex
-from pathlib import Path
 
 import pytest
 
 from tests.support import tools
 from tests.support.worlds.declarations import from_unit, resource
+from tests.support.worlds.drift import declare, edit_pool, live, promotion_path
 from tests.support.worlds.world import World
 
 PROD = ("-e", "prod")
@@ -14,7 +14,6 @@ BOTH = ("-e", "staging", "-e", "prod")
 REASON = ("--reason", "Test")
 KEPT = "NYL-UNIT-DRIFTED"
 REVERTED = "NYL-DRIFT-REVERTED"
-ENVIRONMENT = "{{ environment.metadata.name }}"
 PASSES = """echo '{"smoke": "pass"}' > "$NYL_ATTESTATIONS" """
 MODULE = """
 terraform {
@@ -27,37 +26,10 @@ resource "terraform_data" "pool" {
 """
 
 
-def deployed(world: World, unit: str, environment: str = "prod") -> Path:
-    return world.tmp / f"{unit}-{environment}"
-
-
-def live(world: World, unit: str, environment: str = "prod") -> str:
-    return deployed(world, unit, environment).read_text().strip()
-
-
-def declare(world: World, unit: str, version: str, script: str = "", **spec) -> World:
-    """Declare a unit that deploys its version to a file, and has drifted if that file has other content."""
-    check = ["sh", "-c", f"grep -qx {version} {world.tmp}/{unit}-{ENVIRONMENT} || {{ echo edited; exit 2; }}"]
-    deploy = f"echo {version} > {world.tmp}/{unit}-$1\n{script}"
-    return world.unit(unit, script=deploy, arguments=[ENVIRONMENT], verify=check, idempotent=True, **spec)
-
-
-def edit_pool(world: World, environment: str = "prod") -> World:
-    deployed(world, "pool", environment).write_text("manual\n")
-    world.nyl("verify", "-e", environment, exits=3)
-    return world.forget()
-
-
 def drifted(world: World, pool: dict | None = None, **settings) -> World:
     declare(world.environment("prod", **settings), "web", "v1", writes={"url": "a"})
     declare(world, "pool", "small", **(pool or {})).initialise("prod").reconcile(*PROD)
     return edit_pool(world)
-
-
-def promotion_path(world: World, source: str, target: str, **settings) -> World:
-    path = {"from": {"environment": source}, "to": {"environment": target}}
-    world.write(f"paths/{target}.yaml", resource("gitops.nyl/v1", "PromotionPath", target, path))
-    return world.environment(target, source={"fromPromotion": {"path": target}}, **settings)
 
 
 def printed_commands(result) -> list[list[str]]:

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.scenarios.recovery.test_takeover import dying_pair, summary
 from tests.support.faults import crashes as deaths
 from tests.support.faults.crashes import die_at
+from tests.support.worlds.takeovers import dying_pair, summary
 from tests.support.worlds.world import World
 
 

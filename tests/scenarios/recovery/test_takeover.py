@@ -6,30 +6,13 @@ import yaml
 
 from tests.support.faults import crashes as deaths
 from tests.support.faults.crashes import die_at
-from tests.support.worlds import declarations
+from tests.support.worlds.takeovers import dying_pair, summary
 from tests.support.worlds.world import World
-
-
-def dying_pair(world: World, **migrate: object) -> World:
-    """The pair, whose migration waits at the gate."""
-    world.pair()
-    host = declarations.from_unit("database", "host")
-    world.unit("migrate", values={"host": host}, script=deaths.waits(world), **migrate)  # type: ignore[arg-type]
-    return world.initialise()
 
 
 def started(world: World, run: str, unit: str) -> Any:
     """The desired document that a run recorded before it started a unit."""
     return yaml.safe_load(world.git("show", f"refs/nyl/dev/runs/{run}:desired/units/{unit}.yaml", cwd=world.origin))
-
-
-def summary(world: World) -> dict[str, object]:
-    """The summary of the newest transition."""
-    _, _, rest = world.message().partition("\n\n")
-    body, _, _ = rest.partition("\n\nNyl-")
-    reported = yaml.safe_load(body)
-    assert isinstance(reported, dict)
-    return reported
 
 
 def test_a_killed_run_is_imported_and_what_it_was_executing_is_uncertain(world: World) -> None:

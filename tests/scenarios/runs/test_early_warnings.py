@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.action.test_github_run import opened, trial_merge
+from tests.github.trial_merges import opened, trial_merge
 from tests.support.worlds.pipeline import PATH, declare_path
 from tests.support.worlds.sops import use_sops
 

@@ -7,11 +7,11 @@ from urllib.parse import urlsplit
 import pytest
 
 from nyl.project.config import NEW_PROJECT
-from tests.core.process.test_shims import install_asdf
 from tests.support import tools
 from tests.support.environment import SYSTEM_PATH
 from tests.support.kubernetes.charts import packed
 from tests.support.kubernetes.project import RELEASE
+from tests.support.process.asdf import install_asdf
 from tests.support.servers.chart_server import chart_server
 from tests.support.servers.proxy import PASSWORD, PROXIED_HOST, proxy_to
 from tests.support.worlds.declarations import resource

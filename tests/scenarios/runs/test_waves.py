@@ -2,29 +2,12 @@
 
 import os
 import signal
-import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
+from tests.support.faults.gates import gated, until
 from tests.support.worlds.world import World
-
-
-def until(holds: Callable[[], bool], seconds: float = 20.0) -> None:
-    """Waits until something holds."""
-    end = time.monotonic() + seconds
-    while not holds():
-        assert time.monotonic() < end, "waited in vain"
-        time.sleep(0.02)
-
-
-def gated(world: World, name: str, **spec: object) -> Path:
-    """Declares a unit that signals its start, and continues when the returned file is deleted."""
-    gate = world.tmp / f"gate-{name}"
-    gate.touch()
-    world.unit(name, script=f"while [ -e '{gate}' ]; do sleep 0.05; done", **spec)
-    return gate
 
 
 def test_independent_units_run_in_parallel(world: World) -> None:

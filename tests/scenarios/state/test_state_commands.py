@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.process.git_processes import GitRecorder
 from tests.support.worlds.declarations import from_unit
+from tests.support.worlds.moved_state import moved
 from tests.support.worlds.world import World
 
 pytestmark = pytest.mark.long
@@ -82,20 +83,6 @@ def test_a_deletion_that_a_later_hold_stops_reports_its_teardowns(world: World) 
 def test_deleting_a_torn_down_state_does_not_advise_resuming_its_units(reconciled: World) -> None:
     reconciled.nyl("teardown", "-e", "dev", "--all")
     assert "nyl resume" not in reconciled.nyl("state", "delete", "-e", "dev", "--teardown").stderr
-
-
-def moved(world: World) -> str:
-    """Another repository, where `dev` is to keep its state from now on; the project is committed."""
-    other = world.tmp / "state.git"
-    world.git("init", "-q", "--bare", other, cwd=world.tmp)
-    world.write("repositories/state.yaml", _repository(f"file://{other}"))
-    world.environment("dev", values={"size": "small"}, state={"repositoryRef": {"name": "state"}})
-    world.commit("Keep state elsewhere")
-    return f"file://{other}"
-
-
-def _repository(url: str) -> str:
-    return f"apiVersion: gitops.nyl/v1\nkind: GitRepository\nmetadata: {{name: state}}\nspec: {{repoURL: '{url}'}}\n"
 
 
 def test_a_moved_state_continues_at_its_new_location_with_its_history(reconciled: World) -> None:

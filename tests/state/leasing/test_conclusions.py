@@ -9,7 +9,7 @@ from nyl.state.leasing.session import Session
 from nyl.state.model.coordination import Checkpoint, LeaseState
 from nyl.state.model.snapshot import Batch, Consumption, Landed, Transition
 from nyl.state.storage.push import StateMoved
-from tests.state.storage.test_failures import REFUSE, Wire, hold
+from tests.state.storage.interference import REFUSE, Wire, hold
 from tests.state.worlds import IDENTITY, LOCATION, Runner, World, desired, observed, transition, uncertain
 
 STATE = {LOCATION.desired_ref, LOCATION.observed_ref}

@@ -13,7 +13,7 @@ from nyl.state.model.coordination import Break, Checkpoint, Lease, LeaseState
 from nyl.state.model.lease import breaks_of
 from nyl.state.model.snapshot import Batch, Consumption
 from nyl.state.storage import codec
-from tests.state.storage.test_failures import Wire
+from tests.state.storage.interference import Wire
 from tests.state.worlds import LOCATION, START, Runner, World, desired, observed, transition
 
 STATE = {LOCATION.desired_ref, LOCATION.observed_ref}

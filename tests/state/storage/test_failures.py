@@ -1,7 +1,7 @@
 """Rejected pushes, hidden refs, lost responses and concurrent writers."""
 
 import shlex
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from datetime import timedelta
 from functools import partial
 
@@ -11,58 +11,16 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.exits import Exit
 from nyl.core.structs import replace
-from nyl.git.updates import PushResult, RefStatus, RefUpdate
 from nyl.state.leasing.session import Session
 from nyl.state.model.coordination import Checkpoint, RunState
 from nyl.state.model.snapshot import Batch
 from nyl.state.storage.push import StateMoved
-from nyl.state.store import StateStore
+from tests.state.storage.interference import REFUSE, Wire, hold
 from tests.state.worlds import LOCATION, Runner, World, desired, git, observed, transition, uncertain
 
 STATE = {LOCATION.desired_ref, LOCATION.observed_ref}
 START_DATABASE = Batch(starting={"database": desired("database")})
 DATABASE_DONE = Batch({"database": Checkpoint(observed("database"))})
-
-
-class Wire:
-    """A remote whose responses a test can drop: the push lands, but the client gets no confirmation."""
-
-    def __init__(self, runner: Runner) -> None:
-        self.repository = runner.repository
-        self._remote = runner.parts.remote
-        self.lose_responses = False
-        self.before_push: Callable[[], object] = lambda: None
-        self.around_push: list[tuple[Callable[[], object], Callable[[], object]]] = []
-        self.seen_instead: list[dict[str, str] | NylError] = []
-        self.pushes = 0
-        self.fetches = 0
-        runner.store = StateStore(replace(runner.parts, remote=self), runner.environment, runner.location)
-
-    @property
-    def description(self) -> str:
-        return self._remote.description
-
-    def push(self, updates: Sequence[RefUpdate]) -> PushResult:
-        self.pushes += 1
-        then, self.before_push = self.before_push, lambda: None
-        then()
-        arrive, leave = self.around_push.pop() if self.around_push else (then, then)
-        arrive()
-        result = self._remote.push(updates)
-        leave()
-        if self.lose_responses:
-            return PushResult({update.ref: RefStatus.UNKNOWN for update in updates}, answered=False, tries=3)
-        return result
-
-    def fetch(self, *patterns: str) -> dict[str, str]:
-        self.fetches += 1
-        instead = self.seen_instead.pop() if self.seen_instead else self._remote.fetch(*patterns)
-        if isinstance(instead, NylError):
-            raise instead
-        return instead
-
-    def list(self, *patterns: str) -> dict[str, str]:
-        return self._remote.list(*patterns)
 
 
 @pytest.fixture
@@ -103,9 +61,6 @@ def test_a_cancelled_run_whose_responses_are_lost_ends_once(world: World, alice:
 
 
 # Remotes that reject
-
-
-REFUSE = 'case "$1" in {ref}) echo "rule 7 says no" >&2; exit 1;; esac'
 
 
 def test_a_rejected_lease_names_ref_text_and_setting(world: World, alice: Runner) -> None:
@@ -282,19 +237,6 @@ def test_a_lease_deleted_manually_leaves_no_empty_run_ref(world: World, alice: R
 
 
 # Holds
-
-
-HOLD = """\
-apiVersion: gitops.nyl/v1
-kind: Signal
-environment: dev
-unit: database
-hold: {by: bob, at: '2026-10-25T13:05:12Z', reason: incident}
-"""
-
-
-def hold(world: World, run: str) -> None:
-    world.edit(f"refs/nyl/dev/signals/{run}", "holds/database.yaml", HOLD)
 
 
 @pytest.mark.slow

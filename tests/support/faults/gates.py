@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 
 from tests.support.worlds.world import Started, World
 
@@ -61,3 +62,19 @@ def killed_run(world: World, unit: str = "migrate") -> str:
     run = next(ref for ref in world.refs() if "/runs/" in ref).rpartition("/")[2]
     kill(process)
     return run
+
+
+def until(holds: Callable[[], bool], seconds: float = 20.0) -> None:
+    """Waits until something holds."""
+    end = time.monotonic() + seconds
+    while not holds():
+        assert time.monotonic() < end, "waited in vain"
+        time.sleep(0.02)
+
+
+def gated(world: World, name: str, **spec: object) -> Path:
+    """Declares a unit that signals its start, and continues when the returned file is deleted."""
+    gate = world.tmp / f"gate-{name}"
+    gate.touch()
+    world.unit(name, script=f"while [ -e '{gate}' ]; do sleep 0.05; done", **spec)
+    return gate

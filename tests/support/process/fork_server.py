@@ -267,10 +267,8 @@ def main() -> None:
     with suppress(AttributeError):  # Only Linux has prctl. Elsewhere, `Forks.settle` does not wait for orphans.
         ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     gc.disable()
-    if probes := os.environ.get("NYL_TEST_PROBES"):
-        from scripts.soaking.mutation.probes import Probes
-
-        Probes(Path(probes)).install()
+    if hook := os.environ.get("NYL_TEST_IMPORT_HOOK"):  # MODULE:FUNCTION, which installs the hook
+        pkgutil.resolve_name(hook)()
     _import_everything()
     if Path(nyl.__file__).resolve().parents[1] == Path(__file__).resolve().parents[3]:
         # These shortcuts use internals of the working tree's nyl.

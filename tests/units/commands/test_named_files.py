@@ -1,31 +1,21 @@
 """The files that a Command's steps name: warnings about unlisted ones, and changes that reach a later step."""
 
-from hashlib import sha1
 from unittest.mock import patch
 
 import pytest
 
-from nyl.core.cache import Cache
-from nyl.git.trees import TreeListing
 from nyl.units.commands.driver import CommandDriver
 from nyl.units.commands.named_files import NamedFiles, StepChanges
 from nyl.units.inputs import DeclaredSource
-from nyl.units.source_tree import SourceTree
+from tests.support.source_trees import tree_of
 
 SPEC = {"command": ["sh", "up.sh"], "teardown": ["sh", "down.sh"]}
 FILES = {"up.sh": "create", "down.sh": "delete", "lib.sh": "", "bucket.conf": "old", "README.md": "lib.sh"}
 
 
-def tree(files):
-    ids = {path: sha1(text.encode()).hexdigest() for path, text in files.items() if text is not None}
-    blobs = {oid: files[path].encode() for path, oid in ids.items()}
-    listing = TreeListing("".join(f"100644 {ids[path]}\t{path}\0" for path in sorted(ids)).encode())
-    return SourceTree(listing, lambda oids: {oid: blobs[oid] for oid in oids}, Cache(None))
-
-
 def changes(spec, files, edits, project=""):
     before = FILES | files
-    return NamedFiles(SPEC | spec, tree(before | edits), project).changes_since(tree(before))
+    return NamedFiles(SPEC | spec, tree_of(before | edits), project).changes_since(tree_of(before))
 
 
 @pytest.mark.parametrize(
@@ -159,7 +149,7 @@ def test_paths_are_relative_to_the_project():
 def test_a_directory_from_which_files_selects_nothing_is_reported(project, command, spec, warning):
     files = ("web/index.html", "chart/Chart.yaml", "k8s/prod/app.yaml", "sql/1.sql", "out/.gitkeep")
     matches = {file: (project + file,) for file in spec.get("files", ())}
-    source = DeclaredSource(tree({project + file: "" for file in files}), project.rstrip("/"), matches)
+    source = DeclaredSource(tree_of({project + file: "" for file in files}), project.rstrip("/"), matches)
     found = CommandDriver().inputs({"command": command, **spec}).files[0].discover(source, source)
     expected = [f"The command {warning}"] if warning else []
     assert [each.message.partition(", which")[0] for each in found.warnings] == expected
@@ -169,14 +159,14 @@ def test_a_directory_from_which_files_selects_nothing_is_reported(project, comma
 def test_the_words_of_an_application_are_not_looked_up_as_paths():
     source = " ".join(f"request{number}.id" for number in range(1000))
     before = FILES | {"app/main.ts": f"{source} import './db'", "app/db.ts": "", "down.sh": "node app/main.ts"}
-    after = tree(before | {"app/db.ts": "new"})
+    after = tree_of(before | {"app/db.ts": "new"})
     with patch.object(after, "resolve", wraps=after.resolve) as resolve:
-        assert NamedFiles(SPEC, after, "", ["app/main.ts"]).changes_since(tree(before)).changed == ("app/db.ts",)
+        assert NamedFiles(SPEC, after, "", ["app/main.ts"]).changes_since(tree_of(before)).changed == ("app/db.ts",)
     assert not any("request" in call.args[0] for call in resolve.call_args_list)
 
 
 def test_environments_share_the_search_of_a_script():
-    files = tree(FILES)
+    files = tree_of(FILES)
     edited = frozenset({"down.sh"})
     assert NamedFiles(SPEC | {"values": "dev"}, files, "").steps_name_any(edited)
     with patch.object(files, "parse", wraps=files.parse) as parse:

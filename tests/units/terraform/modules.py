@@ -1,17 +1,21 @@
 """Builds Terraform units: a checkout with a module, a location for its state, and what the tool may see."""
 
 import json
+import shlex
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import timedelta
 from functools import cache
 from pathlib import Path
 from typing import Any
 
+from nyl.core import tracing
 from nyl.project.units import OutputDeclaration
-from nyl.units.driver import ResolvedUnit
+from nyl.units.driver import ReceiptFacts, ResolvedUnit
+from nyl.units.execution import native
 from nyl.units.outcomes import (
     AwaitingApproval,
+    NativeCommand,
     Outcome,
     Planned,
     PlanOutcome,
@@ -145,3 +149,23 @@ def waits(outcome: object) -> AwaitingApproval:
     """The outcome, which must be to wait for an approval."""
     assert isinstance(outcome, AwaitingApproval), outcome
     return outcome
+
+
+def run(module: Module, *arguments: str) -> tuple[int | None, str]:
+    """Exit code and stdout of the tool with some arguments."""
+    module.context.start_over()
+    prepared = native(module.driver, module.unit, module.context, ReceiptFacts(), arguments)
+    assert isinstance(prepared, NativeCommand), prepared
+    shown: list[str] = []
+    result = module.context.run_native(prepared, shown.append)
+    return result.exit_code, "".join(shown)
+
+
+def commands(operation: Callable[[], object]) -> list[str]:
+    lines: list[str] = []
+    tracing.enable_trace(lines.append)
+    try:
+        operation()
+    finally:
+        tracing.disable_trace()
+    return [shlex.split(line)[1] for line in lines]

@@ -4,7 +4,6 @@ import hashlib
 import re
 from contextlib import suppress
 from pathlib import Path
-from zipfile import ZipFile
 
 import pytest
 
@@ -12,7 +11,7 @@ from nyl.units.outcomes import Failed, Removed
 from nyl.units.terraform.error import TerraformError
 from nyl.units.terraform.initialization import prepare_and_keep
 from nyl.units.terraform.plugin_cache import cache_variables, lock_plugin_cache, plugin_cache_for_init
-from tests.support import tools
+from tests.support.terraform.mirrors import packed_mirror
 from tests.units.terraform.modules import LOCAL, Module
 
 pytestmark = pytest.mark.tools
@@ -24,16 +23,6 @@ LOCK = "infra/db/.terraform.lock.hcl"
 @pytest.fixture(scope="module")
 def mirror(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return packed_mirror(tmp_path_factory.mktemp("packed"))
-
-
-def packed_mirror(root: Path) -> Path:
-    for program in tools.providers().glob("*/hashicorp/random/*/*/terraform-provider-*"):
-        host, _, _, version, platform, _ = program.parts[-6:]
-        (root / host / "hashicorp/random").mkdir(parents=True)
-        with ZipFile(root / host / f"hashicorp/random/terraform-provider-random_{version}_{platform}.zip", "w") as zip_:
-            zip_.write(program, program.name)
-    (root / "rc").write_text(f'provider_installation {{\n  filesystem_mirror {{ path = "{root}" }}\n}}\n')
-    return root
 
 
 @pytest.fixture

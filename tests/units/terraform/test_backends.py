@@ -6,8 +6,7 @@ from pathlib import Path
 import pytest
 
 from nyl.units.outcomes import Failed, Removed, Succeeded, Verified
-from tests.units.terraform.modules import LOCAL, SIZED, Module, waits
-from tests.units.terraform.test_native import run
+from tests.units.terraform.modules import LOCAL, SIZED, Module, run, waits
 
 pytestmark = pytest.mark.tools
 

@@ -12,9 +12,10 @@ from nyl.units.terraform import checkout_name, lazy_plan
 from nyl.units.terraform.analysis import scan
 from nyl.units.terraform.analysis.variables import RootVariables
 from nyl.units.terraform.checkout_name import adds_checkout_name
-from tests.units.terraform.analysis.test_input_discovery import output, tree_of
+from tests.support.source_trees import tree_of
+from tests.support.terraform.blocks import output, terraform
 from tests.units.terraform.modules import LOCAL, Module
-from tests.units.terraform.test_terragrunt import Terragrunt, terraform
+from tests.units.terraform.terragrunt_units import Terragrunt
 
 NAME = 'basename(abspath("../.."))'
 BUCKET = f'"${{{NAME}}}-backups"'

@@ -3,9 +3,9 @@
 import pytest
 
 from nyl.units.driver import ReceiptFacts
+from tests.support.terraform.blocks import ENCRYPTED, terraform
 from tests.units.terraform.modules import SIZED, Module
-from tests.units.terraform.test_language_features import ENCRYPTED
-from tests.units.terraform.test_terragrunt import Terragrunt, terraform
+from tests.units.terraform.terragrunt_units import Terragrunt
 
 pytestmark = pytest.mark.tools
 

@@ -8,17 +8,14 @@ from nyl.core.masking import Masker
 from nyl.units.outcomes import Failed, Removed
 from nyl.units.terraform.state_names import state_name
 from tests.support.servers.state_server import state_server
-from tests.units.terraform.modules import LOCAL, Module
-from tests.units.terraform.test_processes import commands
-from tests.units.terraform.test_saved_plans import ENCRYPTION, HTTP
+from tests.support.terraform.blocks import ENCRYPTION, HTTP
+from tests.support.terraform.remote_secrets import COPY, LOGIN, MASKED, read_block, shown
+from tests.units.terraform.modules import LOCAL, Module, commands
 
 pytestmark = pytest.mark.tools
 
-LOGIN = '"host=${local.db.host} pw=${local.db.password}"'
-COPY = f'resource "terraform_data" "app" {{ input = {LOGIN} }}\n'
 FAILURE = "locals { text = file(local.db.password) }\n"
 METHOD = "{ method = method.aes_gcm.aes }"
-MASKED = "host=db.example.test pw=***"
 
 
 def foreign_state(password):
@@ -35,23 +32,9 @@ def foreign_state(password):
     return json.dumps({"version": 4, "lineage": "a", "serial": 1, "outputs": outputs, "resources": resources}).encode()
 
 
-def read_block(backend, config, *settings):
-    lines = ('data "terraform_remote_state" "db" {', f'backend = "{backend}"', f"config = {json.dumps(config)}")
-    return "\n".join((*lines, *settings, "}", "locals { db = data.terraform_remote_state.db.outputs }\n"))
-
-
 def encryption(target):
     keys = ENCRYPTION.partition("state {")[0]
     return f"terraform {{\nencryption {{{keys}{target}\n}}\n}}\n"
-
-
-def shown(module, operation):
-    """Run an operation with a new masker, and return its log and outcome, which must not have a password."""
-    module.context.masker = Masker()
-    module.lines.clear()
-    text = f"{operation()} {module.text}"
-    assert "FAKE" not in text
-    return text
 
 
 @pytest.fixture

@@ -9,27 +9,11 @@ from nyl.project.units import OutputDeclaration
 from nyl.units.driver import ReceiptFacts
 from nyl.units.outcomes import Failed, Removed, Verified
 from tests.support import tools
-from tests.units.terraform.modules import LOCAL, SHOWN, SIZED, Module
-from tests.units.terraform.test_native import run
+from tests.support.terraform.blocks import ENCRYPTED
+from tests.units.terraform.modules import LOCAL, SHOWN, SIZED, Module, run
 
 pytestmark = pytest.mark.tools
 
-ENCRYPTED = """
-variable "passphrase" {}
-variable "states" {}
-terraform {
-  backend "local" { workspace_dir = var.states }
-  encryption {
-    key_provider "pbkdf2" "key" {
-      passphrase = var.passphrase
-      iterations = 200000
-    }
-    method "aes_gcm" "aes" { keys = key_provider.pbkdf2.key }
-    state { method = method.aes_gcm.aes }
-    plan { method = method.aes_gcm.aes }
-  }
-}
-"""
 CHECK = """
 check "source" {
   data "local_file" "main" { filename = "main.tf" }

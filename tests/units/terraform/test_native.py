@@ -4,20 +4,10 @@ import pytest
 
 from nyl.units.driver import ReceiptFacts
 from nyl.units.execution import native
-from nyl.units.outcomes import Failed, NativeCommand
-from tests.units.terraform.modules import LOCAL, SIZED, Module
+from nyl.units.outcomes import Failed
+from tests.units.terraform.modules import LOCAL, SIZED, Module, run
 
 pytestmark = pytest.mark.tools
-
-
-def run(module: Module, *arguments: str) -> tuple[int | None, str]:
-    """Exit code and stdout of the tool with some arguments."""
-    module.context.start_over()
-    prepared = native(module.driver, module.unit, module.context, ReceiptFacts(), arguments)
-    assert isinstance(prepared, NativeCommand), prepared
-    shown: list[str] = []
-    result = module.context.run_native(prepared, shown.append)
-    return result.exit_code, "".join(shown)
 
 
 def test_the_tool_works_on_the_units_own_state(either: Module) -> None:

@@ -4,8 +4,7 @@ import pytest
 
 from nyl.units.outcomes import AwaitingApproval, Succeeded
 from nyl.units.terraform.saved_plans import destroys_nothing
-from tests.units.terraform.modules import LOCAL, Module
-from tests.units.terraform.test_processes import commands
+from tests.units.terraform.modules import LOCAL, Module, commands
 
 UPDATE = b"  # aws_instance.web will be updated in-place\n\nPlan: 0 to add, 1 to change, 0 to destroy.\n"
 

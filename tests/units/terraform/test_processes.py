@@ -1,25 +1,12 @@
 """The processes that each operation starts."""
 
-import shlex
 import shutil
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from nyl.core import tracing
 from nyl.units.terraform.tool_version import Binary, query_version
-from tests.units.terraform.modules import Module
-
-
-def commands(operation: Callable[[], object]) -> list[str]:
-    lines: list[str] = []
-    tracing.enable_trace(lines.append)
-    try:
-        operation()
-    finally:
-        tracing.disable_trace()
-    return [shlex.split(line)[1] for line in lines]
+from tests.units.terraform.modules import Module, commands
 
 
 @pytest.mark.tools

@@ -5,8 +5,7 @@ import pytest
 from nyl.units.outcomes import ResourceAction, ResourceChange, Verified
 from nyl.units.terraform.reruns import only_reruns_scripts
 from tests.support import tools
-from tests.units.terraform.modules import LOCAL
-from tests.units.terraform.test_processes import commands
+from tests.units.terraform.modules import LOCAL, commands
 
 SCRIPT = "module.app.null_resource.sync[0]"
 RERUN = ResourceChange(SCRIPT, ResourceAction.REPLACE)

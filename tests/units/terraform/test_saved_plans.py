@@ -16,21 +16,11 @@ from nyl.units.terraform.ownership import read_state
 from nyl.units.terraform.plans import make_plan
 from tests.support import tools
 from tests.support.servers.state_server import StateServer, state_server
-from tests.units.terraform.modules import SHOWN, SIZED, Module
-from tests.units.terraform.test_processes import commands
+from tests.support.terraform.blocks import ENCRYPTION, HTTP
+from tests.units.terraform.modules import SHOWN, SIZED, Module, commands
 
 pytestmark = pytest.mark.tools
 
-HTTP = 'terraform {\n  backend "http" {}\n}\n'
-ENCRYPTION = """
-key_provider "pbkdf2" "key" {
-  passphrase = "a passphrase for tests"
-  iterations = 200000
-}
-method "aes_gcm" "aes" { keys = key_provider.pbkdf2.key }
-state { method = method.aes_gcm.aes }
-plan { method = method.aes_gcm.aes }
-"""
 WARNS = 'check "size" {\n  assert {\n    condition = var.size == 0\n    error_message = "Too large."\n  }\n}\n'
 
 

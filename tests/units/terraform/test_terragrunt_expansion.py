@@ -12,8 +12,8 @@ from nyl.units.terraform.analysis.terragrunt.dependencies import read_links
 from nyl.units.terraform.analysis.terragrunt.directories import stack_units, unit_directories
 from nyl.units.terraform.terragrunt.mock_edits import without_mock_values
 from nyl.units.terraform.terragrunt.mocks import MockFiles
+from tests.support.source_trees import tree_of
 from tests.units.building import Bench
-from tests.units.terraform.analysis.test_input_discovery import tree_of
 
 UNIT = "live/app/terragrunt.hcl"
 PRODUCER = "live/db/terragrunt.hcl"

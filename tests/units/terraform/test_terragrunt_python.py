@@ -9,8 +9,9 @@ import pytest
 
 from nyl.units.terraform.terragrunt import relay
 from nyl.units.terraform.terragrunt.relay_installation import install_python
+from tests.support.terraform.blocks import terraform
 from tests.units.terraform.modules import LOCAL, SIZED
-from tests.units.terraform.test_terragrunt import Terragrunt, terraform
+from tests.units.terraform.terragrunt_units import Terragrunt
 
 pytestmark = pytest.mark.linux
 

@@ -20,9 +20,10 @@ from nyl.units.terraform.terragrunt.by_command import (
 from nyl.units.terraform.terragrunt.mock_edits import MockEdit, choose_edits, optional_labels, without_mocks
 from nyl.units.terraform.terragrunt.mocks import MockFiles
 from nyl.units.terraform.terragrunt.relay import for_saved_plan, with_plan_file, without_logins
+from tests.support.source_trees import tree_of
+from tests.support.terraform.blocks import ONLY_PLANS, dependency, terraform
 from tests.units.building import Bench
-from tests.units.terraform.analysis.test_input_discovery import tree_of
-from tests.units.terraform.test_terragrunt import FILES, ONLY_PLANS, UNIT, config, dependency, discover, terraform
+from tests.units.terraform.terragrunt_units import FILES, UNIT, config, discover
 
 COMMAND = "get_terraform_command()"
 IS_PLAN = f'{COMMAND} == "plan"'

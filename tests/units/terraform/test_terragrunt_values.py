@@ -12,8 +12,9 @@ import pytest
 from nyl.units.outcomes import Removed
 from nyl.units.terraform.terragrunt import session
 from tests.support import tools
+from tests.support.terraform.blocks import ONLY_PLANS, USES_ID, dependency, terraform
 from tests.units.terraform.modules import LOCAL, SIZED
-from tests.units.terraform.test_terragrunt import ONLY_PLANS, USES_ID, Terragrunt, dependency, terraform
+from tests.units.terraform.terragrunt_units import Terragrunt
 
 pytestmark = pytest.mark.tools
 

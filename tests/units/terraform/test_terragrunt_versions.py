@@ -8,7 +8,7 @@ import pytest
 from tests.support import tools
 from tests.support.worlds import terragrunt
 from tests.support.worlds.world import World
-from tests.units.terraform.test_terragrunt import COMMON, UNIT, discover
+from tests.units.terraform.terragrunt_units import COMMON, UNIT, discover
 
 ADDRESS = 'git::https://ci:${get_env("TOKEN")}@example.com/parts.git//app'
 RELEASE = '${get_env("RELEASE")}'

@@ -11,7 +11,7 @@ from nyl.adoption.terraform.layouts.inference import Layout, infer_deployments
 from nyl.adoption.terraform.layouts.reading import read_layout
 from nyl.units.terraform.environment_names import environment_directories
 from nyl.units.terraform.root_module import RootModule
-from tests.units.terraform.analysis.test_input_discovery import tree_of
+from tests.support.source_trees import tree_of
 
 APP = RootFacts("app", frozenset({"size", "prefix", "region"}))
 

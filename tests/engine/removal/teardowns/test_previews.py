@@ -13,7 +13,7 @@ from nyl.state.model.documents import Attempts
 from nyl.units.outcomes import Failed, FailureCategory, Removed
 from tests.engine.builders import VANISHES, desired, observed, receipt, snapshot
 from tests.engine.rules.tables import table, with_identity, with_spec
-from tests.units.commands.test_named_files import tree
+from tests.support.source_trees import tree_of
 
 DOWN = preview_command("down", "pr-7")
 MISSING = NylError(Code.SOURCE_MISSING, "The commit was not found.", "")
@@ -59,7 +59,7 @@ class Executor:
     def project_directory(self, document):
         if document.source_commit == "lost":
             raise MISSING
-        return tree(self._files.get(document.source_commit, {})), ""
+        return tree_of(self._files.get(document.source_commit, {})), ""
 
     def tear_down(self, _unit, document, *_rest):
         self.ran.append(document.source_commit)

@@ -5,10 +5,9 @@ import pytest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.structs import replace
-from nyl.engine.model.policies import PolicyOutcome, PolicyResult
 from nyl.engine.model.requests import ApprovalChoice, Confirmation, DeletionChoice, ReconcileRequest, Selection
-from nyl.engine.model.results import Action, EnvironmentReport, Report, ReportKind, Result, UnitReport
-from nyl.engine.model.stops import Cause, Stop
+from nyl.engine.model.results import Action, Report, ReportKind, Result
+from nyl.engine.model.stops import Cause
 from nyl.engine.model.traits import Losses
 from nyl.engine.rules.plans.confirmations import (
     confirmed_request,
@@ -21,37 +20,19 @@ from nyl.engine.rules.plans.reviewed_plan import ReviewDecision
 from nyl.engine.rules.plans.stops import check_change
 from nyl.project.resources import Enforcement
 from nyl.state.model.documents import Pause
-from nyl.units.outcomes import Planned, ResourceAction, ResourceChange, Volume
+from nyl.units.outcomes import Planned, ResourceAction
 from tests.engine.builders import EARLIER, NOW
 from tests.engine.rules.tables import CONFIRMATION_GUARD, table
+from tests.support.stopped_reports import CLAIM, DELETION, failed_policy, report, row, stopped
 
-DELETION = ResourceChange("aws_db_instance.main", ResourceAction.DELETE)
-CLAIM = ResourceChange("PersistentVolumeClaim web/data", ResourceAction.DELETE, volume=Volume("pvc", "data"))
 PAUSE = Pause(EARLIER, "operator", NOW, removed_commit="v2", restored_commit="v1")
 PAUSED = Diagnostic(Code.ENVIRONMENT_PAUSED, "It was rolled back.", "", environment="dev")
 FAILED_TEST = Diagnostic(Code.ATTESTATION_FAILED, "It failed.", "", environment="dev", unit="web")
 REQUEST = ReconcileRequest(Selection(("dev",)), confirmation=Confirmation())
 
 
-def row(name, result, cause=None, **fields):
-    return UnitReport(name, "OpenTofu", result, stop=cause and Stop(cause), **fields)
-
-
-def stopped(cause=Cause.UNCONFIRMED, **fields):
-    fields = {"changes": "plan", "change_digest": "shown", "resources": (DELETION,)} | fields
-    return row("db", Result.AWAITING_APPROVAL, cause, **fields)
-
-
-def report(*rows, **fields):
-    return Report(ReportKind.RECONCILE, (EnvironmentReport("dev", rows, **fields),))
-
-
 def warning(code, unit=None):
     return Diagnostic(code, "", "", Severity.WARNING, "dev", unit)
-
-
-def failed_policy(enforcement):
-    return (PolicyResult("cost", enforcement, PolicyOutcome.FAIL, "v1", ""),)
 
 
 def next_request(*rows, **options):

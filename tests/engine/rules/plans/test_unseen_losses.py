@@ -16,8 +16,8 @@ from nyl.engine.rules.plans.reviewed_plan import ReviewDecision
 from nyl.engine.rules.plans.stops import check_change
 from nyl.project.resources import Enforcement
 from nyl.units.outcomes import Planned, ResourceAction, ResourceChange
-from tests.engine.rules.plans.test_confirmations import CLAIM, DELETION, failed_policy, report, row, stopped
 from tests.engine.rules.tables import table
+from tests.support.stopped_reports import CLAIM, DELETION, failed_policy, report, row, stopped
 
 OTHER = ResourceChange("aws_s3_bucket.logs", ResourceAction.DELETE)
 TASK = ResourceChange("terraform_data.task", ResourceAction.REPLACE)

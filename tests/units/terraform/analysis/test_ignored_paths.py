@@ -4,7 +4,7 @@ import pytest
 
 from nyl.adoption.terraform.review import review_ignored_files
 from nyl.units.terraform.root_module import RootModule
-from tests.units.terraform.analysis.test_input_discovery import tree_of
+from tests.support.source_trees import tree_of
 
 FILES = {".gitignore": "dist/\n*.zip\n/vendor\n!kept.zip\n", "src/a.js": "", "out/.gitignore": "*\n!.gitignore\n"}
 ARCHIVE = 'data "archive_file" "a" {{\n source_dir = "{}"\n output_path = "${{path.module}}/a.zip"\n}}\n'

@@ -6,7 +6,8 @@ import pytest
 
 from nyl.units.inputs import DeclaredSource
 from nyl.units.terraform.inputs import unit_inputs
-from tests.units.terraform.analysis.test_input_discovery import output, tree_of
+from tests.support.source_trees import tree_of
+from tests.support.terraform.blocks import output
 
 BACKEND = 'terraform {\n  backend "s3" {}\n}\n'
 MAIN, README, VARIABLES = "vpc/eks/main.tf", "vpc/eks/README.md", "vpc/eks/vars/prod.tfvars"
