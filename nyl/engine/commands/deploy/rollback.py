@@ -189,7 +189,7 @@ def _resolve_range(workspace: Workspace, revision: str | None) -> tuple[str | No
 
 
 def _situation(invocation: Invocation, name: str) -> Situation:
-    """Read the facts from which `rules.choose` selects the version."""
+    """Read the facts from which `rules.rollbacks.choice` selects the version."""
     workspace = invocation.workspace
     environment = workspace.worktree.environments[name]
     store = invocation.states.store(environment)

@@ -10,7 +10,7 @@ A unit's `lifecycle` is one of:
     RETAINED  a tombstone. Becomes ACTIVE if it is declared again with the same kind.
     HELD      frozen in one of the other states, which `document.hold.before` stores.
 
-See docs/operations/teardown.md. `rules.teardown` decides whether a teardown may start.
+See docs/operations/teardown.md. `teardown.py` decides whether a teardown may start.
 """
 
 from collections.abc import Mapping

@@ -2,7 +2,7 @@
 
 Suppose that the Git host is down, and a person deploys with `--local`, which records the results only in the clone. If
 CI deploys before that person runs `nyl state publish`, the two histories of the state have diverged. The command then
-pushes each local run as a run ref, and the next run imports it like a dead run (see `rules.takeover`).
+pushes each local run as a run ref, and the next run imports it like a dead run (see `rules.recovery`).
 
 `as_run_ref` and `lasting_holds` build what is pushed. The other public functions supply the steps that the command
 prints: which units to retry, and how to keep a commit that a local rollback *chose* with --source.
