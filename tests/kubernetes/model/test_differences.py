@@ -1,5 +1,6 @@
 """How files of two trees differ."""
 
+from difflib import unified_diff
 from pathlib import Path
 
 import pytest
@@ -21,6 +22,15 @@ def test_a_change_is_shown_with_three_lines_around_it_and_counted() -> None:
         *(" 7", " 8", " 9", "-10", "+ten", "+more", " 11", " 12", " 13"),
     ]
     assert (found.kind, found.lines_added, found.lines_removed) == (FileChangeKind.CHANGED, 2, 1)
+
+
+@pytest.mark.parametrize("unchanged", [0, 1, 6, 7])
+@pytest.mark.parametrize("first", [0, 2, 3, 11])
+def test_changes_are_grouped_into_hunks_as_in_difflib(first: int, unchanged: int) -> None:
+    old = [f"{n}\n" for n in range(20)]
+    new = [*old[:first], "one\n", "more\n", *old[first + 1 : first + 1 + unchanged], *old[first + 2 + unchanged :]]
+    found = file_difference("f", "".join(old).encode(), "".join(new).encode())
+    assert found.diff == "".join(unified_diff(old, new, "a/f", "b/f"))
 
 
 def test_added_and_removed_files_are_whole() -> None:

@@ -17,18 +17,18 @@ removes and adds the same lines that the pending one added and removed.
    from that of another. Other edits shift lines, so positions are always those in the source commit.
 """
 
+from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from itertools import product
 from typing import Any
-lazy from difflib import SequenceMatcher
 
 from msgspec import Struct
 
 from nyl.core.canonical import canonical_json
 from nyl.core.pointers import field_path, join
 from nyl.engine.rules.commits.ancestry import UnitVersion
+lazy from nyl.core.line_diffs import changed_ranges
 
 _BeforeAndAfter = tuple[UnitVersion, UnitVersion]
 """A unit's spec and files, before and after one commit."""
@@ -36,6 +36,8 @@ _ReadLines = Callable[[UnitVersion], list[bytes]]
 """Returns the lines that one file or field has in a commit."""
 _FileKey = tuple[str, str]
 """The spec's source field that a file comes from, or "", and the file's path."""
+_DiffLines = frozenset[bytes]
+"""Lines as a diff shows them, such as `-size = 1` and `+size = 2`."""
 
 
 class Changes(Struct, frozen=True):
@@ -61,11 +63,8 @@ class _Edit(Struct, frozen=True):
         new = Counter(after)
         return cls(removed=old - new, added=new - old)
 
-    def shared_with(self, other: _Edit) -> _Edit:
-        return _Edit(self.removed & other.removed, self.added & other.added)
-
-    def overlaps(self, other: _Edit) -> bool:
-        return bool(self.removed & other.removed or self.added & other.added)
+    def diff_lines(self) -> _DiffLines:
+        return frozenset([b"-" + line for line in self.removed] + [b"+" + line for line in self.added])
 
     def is_part_of(self, other: _Edit) -> bool:
         """Return whether this edit replaces lines, and `other` makes at least the same replacement."""
@@ -77,15 +76,9 @@ class _Edit(Struct, frozen=True):
 class _Hunk(Struct, frozen=True):
     """One block of a diff from any other commit to the source commit. Its resulting lines are `source[start:end]`."""
 
-    edit: _Edit
+    lines: _DiffLines
     start: int
     end: int
-
-    def may_be_undone_by(self, other: _Hunk) -> bool:
-        """Return whether `other` is in a position where it could undo this hunk."""
-        # A removed resource or list item may be restored anywhere. Other hunks must overlap or touch.
-        is_removal = self.start == self.end  # The hunk leaves no lines in the source commit.
-        return is_removal or (self.start <= other.end and other.start <= self.end)
 
 
 def reverted_lines(changes: Changes, read: Callable[[str], bytes]) -> tuple[str, ...]:
@@ -136,25 +129,38 @@ def _is_reverted(changes: Changes, lines_in: _ReadLines) -> bool:
     if not any(edit == undone or edit.is_part_of(undone) or undone.is_part_of(edit) for edit in pending):
         return False
     source = lines_in(changes.source)
-    withdrawn_edits = _withdrawn_edits(lines_in(changes.deployed), source, later=after)
-    return any(undone.overlaps(edit) for edit in withdrawn_edits)
+    withdrawn = _withdrawn_lines(lines_in(changes.deployed), source, later=after)
+    return not undone.diff_lines().isdisjoint(withdrawn)
 
 
-def _withdrawn_edits(deployed: list[bytes], source: list[bytes], later: list[bytes]) -> Iterator[_Edit]:
-    """Yield the edits that the run would deploy, but that the later commit no longer has.
+def _withdrawn_lines(deployed: list[bytes], source: list[bytes], later: list[bytes]) -> Iterator[bytes]:
+    """Yield the diff lines of the edits that the run would deploy, but that the later commit no longer has.
 
     In the module's example, the diff from `deployed` to `source` changes `size = 1` to `size = 2`, so the run deploys
     that edit. The diff from `later` back to `source` has the same edit, which shows that `later` lacks it.
     """
-    for to_deploy, missing_later in product(_hunks(deployed, source), _hunks(later, source)):
-        if to_deploy.may_be_undone_by(missing_later):
-            yield to_deploy.edit.shared_with(missing_later.edit)
+    missing = list(_hunks(later, source))
+    missing_anywhere = {line for hunk in missing for line in hunk.lines}
+    for to_deploy in _hunks(deployed, source):
+        is_removal = to_deploy.start == to_deploy.end  # The hunk leaves no lines in the source commit.
+        if is_removal:  # A removed resource or list item may be restored anywhere.
+            yield from to_deploy.lines & missing_anywhere
+            continue
+        for hunk in _touching(missing, to_deploy):
+            yield from to_deploy.lines & hunk.lines
+
+
+def _touching(hunks: Sequence[_Hunk], other: _Hunk) -> Sequence[_Hunk]:
+    """Return the hunks of one diff that overlap or touch a hunk of another."""
+    first = bisect_left(hunks, other.start, key=lambda hunk: hunk.end)
+    end = bisect_right(hunks, other.end, key=lambda hunk: hunk.start)
+    return hunks[first:end]
 
 
 def _hunks(other: list[bytes], source: list[bytes]) -> Iterator[_Hunk]:
-    for tag, other_start, other_end, start, end in SequenceMatcher(None, other, source).get_opcodes():
-        if tag != "equal":
-            yield _Hunk(_Edit.between(other[other_start:other_end], source[start:end]), start, end)
+    for change in changed_ranges(other, source):
+        edit = _Edit.between(other[change.start : change.end], source[change.new_start : change.new_end])
+        yield _Hunk(edit.diff_lines(), change.new_start, change.new_end)
 
 
 def _file_lines(read: Callable[[str], bytes], key: _FileKey, former: _FileKey, version: UnitVersion) -> list[bytes]:
