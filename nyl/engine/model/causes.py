@@ -5,7 +5,7 @@ For example, `cause_traits(Cause.UNSEEN).is_unreviewed` is true, so the advised 
 
 A freeze, a pause, an earlier stage's rollback and an unmerged hotfix stop a whole run before any unit starts. They are
 therefore errors with a `Code`, and have no row. `PauseChange.check` in `run/pauses.py` raises them in their order of
-precedence, and `PauseChange.stops_release` says whether any of them applies.
+precedence, and `PauseChange.stops_release` says whether any of them applies. `run/assessment.py` has all such guards.
 """
 
 from collections.abc import Mapping

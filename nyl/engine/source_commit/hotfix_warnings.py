@@ -1,13 +1,15 @@
 """Warn if the source commit takes back changes that were deployed with --source.
 
 Suppose that a hotfix of `db` was deployed with --source, and that `main` replaces it without having merged it.
-`override_loss_warnings` lists `db` as a unit that goes back. A commit that was deployed with --source is an *override*:
+`find_ended_override` lists `db` as a unit that goes back. A commit that was deployed with --source is an *override*:
 either such a hotfix, or a rollback.
 
 The warning also covers a hotfix whose lines `main` has rewritten, which `hotfixes.py` does not stop.
 """
 
 from collections.abc import Collection
+
+from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
@@ -24,18 +26,27 @@ from nyl.state.store import StateStore
 lazy from nyl.engine.source_commit.hotfix_comparison import HotfixComparison
 
 
-def override_loss_warnings(
+class EndedOverride(Struct, frozen=True):
+    """A commit that was deployed with --source, and whose changes the source commit takes back."""
+
+    commit: str
+    units: tuple[str, ...]
+    """The units that go back, such as "db" or "cache (leaves)"."""
+    is_readable: bool
+
+
+def find_ended_override(
     workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
-) -> tuple[Diagnostic, ...]:
-    """Return a warning if units lose changes that were deployed with --source, such as a hotfix."""
+) -> EndedOverride | None:
+    """Return the override, such as a hotfix, if units lose changes that it has deployed."""
     record = snapshot.environment_record
     if record is None or record.source_commit == prepared.source.commit:
-        return ()
+        return None
     if not _was_deployed_with_source_option(prepared, store, snapshot):
-        return ()
+        return None
     comparison = HotfixComparison(workspace, prepared, snapshot)
     if comparison.is_merged(record.source_commit):
-        return ()
+        return None
     affected_units = []
     for unit in record.ownership:
         desired = snapshot.desired.get(unit)
@@ -49,17 +60,14 @@ def override_loss_warnings(
         if goes_back(comparison.outcomes(names, desired.source_commit)):
             affected_units.append(description)
     if not affected_units:
-        return ()
-    warning = _override_warning(prepared, record.source_commit, affected_units)
-    if not comparison.exists(record.source_commit):
-        return (replace(warning, fix="nyl cannot read that commit, so check that the source has its changes"),)
-    return (warning,)
+        return None
+    return EndedOverride(record.source_commit, tuple(affected_units), comparison.exists(record.source_commit))
 
 
-def hotfix_loss_warnings(
+def find_ended_hotfix(
     workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
-) -> tuple[Diagnostic, ...]:
-    """Return the warning of `override_loss_warnings`, unless the deployed override is a rollback rather than a hotfix.
+) -> EndedOverride | None:
+    """Like `find_ended_override`, but return None if the override is a rollback rather than a hotfix.
 
     Call this for a commit that someone proposes to deploy: in a pull request, a promotion or a plan with --source.
     """
@@ -68,13 +76,22 @@ def hotfix_loss_warnings(
     pause = snapshot.pause
     is_at_rollback = pause is not None and pause.current_commit == pause.restored_commit
     if is_at_rollback:
-        return ()
-    return override_loss_warnings(workspace, prepared, store, snapshot)
+        return None
+    return find_ended_override(workspace, prepared, store, snapshot)
 
 
-def _override_warning(prepared: PreparedEnvironment, override: str, units: list[str]) -> Diagnostic:
+def hotfix_loss_warnings(
+    workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
+) -> tuple[Diagnostic, ...]:
+    """Warn if a proposed commit would take back a hotfix."""
+    hotfix = find_ended_hotfix(workspace, prepared, store, snapshot)
+    return (override_warning(prepared, hotfix),) if hotfix else ()
+
+
+def override_warning(prepared: PreparedEnvironment, override: EndedOverride) -> Diagnostic:
+    """Build NYL-SOURCE-OVERRIDE-ENDED. In a plan file, it records that the plan has shown the removal of a hotfix."""
     name = prepared.name
-    commit = override[:12]
+    commit = override.commit[:12]
     promotion_path = prepared.environment.source.promotion_path
     how_to_merge = "merge it"
     if promotion_path:
@@ -82,14 +99,17 @@ def _override_warning(prepared: PreparedEnvironment, override: str, units: list[
     fix: str = Sentence("to keep that commit, ", how_to_merge, ", or run ", command("reconcile", name, source=commit))
     if prepared.source.override is not None:  # this run has --source too
         fix = "to keep its changes, choose a commit that contains them"
-    return Diagnostic(
+    warning = Diagnostic(
         Code.SOURCE_OVERRIDE_ENDED,
         f"{name} returns from commit {commit}, which was deployed with --source, to {prepared.source.commit[:12]}. "
-        f"These units go back: {', '.join(units)}.",
+        f"These units go back: {', '.join(override.units)}.",
         Sentence(fix, "; ignore this if you have reworked or discarded it"),
         Severity.WARNING,
         name,
     )
+    if not override.is_readable:
+        return replace(warning, fix="nyl cannot read that commit, so check that the source has its changes")
+    return warning
 
 
 def _describe_loss(prepared: PreparedEnvironment, desired: DesiredUnit, recorded_units: Collection[str]) -> str | None:

@@ -7,6 +7,8 @@ the job if commit 2 changed the Environment's `spec.source`, or if the job would
 
 from collections.abc import Iterator
 
+from msgspec import Struct
+
 from nyl.core.diagnostics import Diagnostic
 from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.prepare.repository.protected_refs import confirm_reachable
@@ -15,7 +17,13 @@ from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.prepare.states.dead_runs import importable_runs
 from nyl.engine.rules.recovery.dead_run_entries import reconciled_commits
 from nyl.engine.source_commit.branch_tips import latest_state_commit
-from nyl.engine.source_commit.hotfix_warnings import declares_as_recorded, hotfix_loss_warnings, override_loss_warnings
+from nyl.engine.source_commit.hotfix_warnings import (
+    EndedOverride,
+    declares_as_recorded,
+    find_ended_hotfix,
+    find_ended_override,
+    override_warning,
+)
 from nyl.engine.source_commit.outdated_spec_source import SpecSourceHistory, check_spec_source
 from nyl.engine.source_commit.source_comparison import Deployed, SourceComparison
 from nyl.git import shallow
@@ -28,13 +36,29 @@ lazy from nyl.engine.source_commit.kept_values import kept_value_warnings
 lazy from nyl.engine.source_commit.rollback_check import check_rollback
 
 
+class SourceFindings(Struct, frozen=True):
+    """What `check_source` has found about a commit that may be deployed."""
+
+    prepared: PreparedEnvironment
+    ended_override: EndedOverride | None = None
+    """The hotfix or rollback whose changes the commit takes back."""
+    other_warnings: tuple[Diagnostic, ...] = ()
+    """For example, that a deployed commit is unavailable."""
+
+    @property
+    def warnings(self) -> tuple[Diagnostic, ...]:
+        """All warnings, including the one about `ended_override`."""
+        if self.ended_override is None:
+            return self.other_warnings
+        return (*self.other_warnings, override_warning(self.prepared, self.ended_override))
+
+
 def check_source(
     workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, state: StateSnapshot
-) -> tuple[Diagnostic, ...]:
+) -> SourceFindings:
     """Check a run's source commit against the state and the remote. Call it after reading the state.
 
-    Raises NYL-SOURCE-UNREACHABLE and NYL-SOURCE-SUPERSEDED. Returns warnings, for example if a deployed commit is
-    unavailable, or if the run undoes a hotfix.
+    Raises NYL-SOURCE-UNREACHABLE and NYL-SOURCE-SUPERSEDED.
     """
     environment = prepared.environment
     source = prepared.source
@@ -46,26 +70,26 @@ def check_source(
     # A preview runs the commit that its state records, so check only that no other command has changed that record.
     if environment.is_preview:
         check_unchanged(environment, state)
-        return ()
+        return SourceFindings(prepared)
     # If --worktree deploys uncommitted files, check their `base`, which is the checked-out commit.
     uncommitted = source.snapshot
     commit = uncommitted.base if uncommitted else source.commit
     if commit is None:  # The repository has no commits.
-        return ()
+        return SourceFindings(prepared)
     if source.restoration is not None:  # The commit is already deployed.
-        return ()
+        return SourceFindings(prepared)
     # If the user chose the commit with --source, a rollback is allowed. Only warn if the environment *keeps* a promoted
     # value, such as an image from dev, although the chosen commit would produce another value.
     if source.override is not None:
-        return kept_value_warnings(workspace, prepared, state)
+        return SourceFindings(prepared, other_warnings=kept_value_warnings(workspace, prepared, state))
     # A proposal, such as a pull request, is only planned and cannot roll back. Warn if its merge would undo a hotfix.
     if source.is_proposal:
-        return hotfix_loss_warnings(workspace, prepared, store, state)
+        return SourceFindings(prepared, find_ended_hotfix(workspace, prepared, store, state))
     # A promoted commit comes from the state, so it is never outdated. Only warn if it undoes a --source deployment.
     if environment.source.promotion_path:
-        return override_loss_warnings(workspace, prepared, store, state)
+        return SourceFindings(prepared, find_ended_override(workspace, prepared, store, state))
     warnings = _check_deployed_commits(workspace, prepared, store, state, commit)
-    return (*warnings, *override_loss_warnings(workspace, prepared, store, state))
+    return SourceFindings(prepared, find_ended_override(workspace, prepared, store, state), tuple(warnings))
 
 
 def _check_deployed_commits(

@@ -102,7 +102,9 @@ class Checkout:
 
     def check_source(self):
         declared, state = self._read_state()
-        return check_source(self.workspace, declared, States(self.workspace).open_unchecked(self.environment), state)
+        return check_source(
+            self.workspace, declared, States(self.workspace).open_unchecked(self.environment), state
+        ).warnings
 
     def newer_tip(self) -> str | None:
         return newer_tip(self.workspace, *self._read_state())

@@ -35,6 +35,9 @@ class RunLimits(Struct, frozen=True, kw_only=True):
     loss_guard: LossGuard | None = None
     """From --no-destroy, `nyl rollback` or `confirm` in nyl.toml: a loss of data needs an approval by digest."""
 
+    unfinished_stage: str | None = None
+    """An earlier stage that the same command has not finished. The run may then change no unit."""
+
     is_local: bool = False
     """Whether the command has --local."""
     uses_state_copy: bool = False

@@ -10,9 +10,10 @@ from msgspec import Struct
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.core.sentences import CommandLine, Sentence
+from nyl.core.sentences import CommandLine, Phrase, Sentence
 from nyl.core.structs import replace
 from nyl.core.text import enumerated
+from nyl.engine.rules.plans.reviewed_plan import ReviewedPlan
 from nyl.engine.rules.rollbacks.hotfix_edits import EditOutcome
 from nyl.engine.rules.rollbacks.kept_versions import keeping_step
 from nyl.project.resources import Environment
@@ -72,6 +73,33 @@ def unmerged_warning(environment: Environment, lost: Sequence[LostHotfix], recon
     message = f"{describe_hotfixes(environment, lost)} {effect}"
     fix = _fix(environment, lost, reconcile)
     return Diagnostic(Code.SOURCE_OVERRIDE_ENDED, message, fix, Severity.WARNING, environment.name)
+
+
+def unplanned_removal(
+    environment: Environment, plan: ReviewedPlan | None, removed: str | None, deployed: str | None
+) -> Diagnostic | None:
+    """Object to a run with --plan that removes the hotfix `removed`, unless the plan has shown that.
+
+    This also covers a hotfix whose lines the source has rewritten. `deployed` differs from `removed` after an
+    interrupted run. The plan may name either, because it may have been made before or after that run.
+    """
+    if plan is None or removed is None:
+        return None
+    # The plan names no hotfix if the state records no `override` for it.
+    is_same_hotfix = plan.replaces in (None, removed, deployed)
+    if plan.removes_hotfix and is_same_hotfix:
+        return None
+    message = (
+        f"No unit was deployed, because the plan did not show that it removes the hotfix {removed[:12]} from "
+        f"{environment.name}."
+    )
+    fix = Sentence(
+        f"to keep the hotfix, {keeping_step(environment)}; ",
+        "if this commit has reworked it, or to remove it, ",
+        Phrase("plan again", in_workflow="choose `Re-run all jobs`"),
+        " and review the new plan",
+    )
+    return Diagnostic(Code.SOURCE_SUPERSEDED, message, fix, environment=environment.name)
 
 
 def dropping_hotfixes(reconcile: CommandLine, lost: Sequence[LostHotfix]) -> CommandLine:

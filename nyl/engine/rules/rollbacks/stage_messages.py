@@ -4,7 +4,7 @@ After a rollback of `staging`, the run of `prod` fails with `stage_rollback_erro
 `stage_rollback_warning`. Both advise ending that rollback first, and then give the command that deploys `prod` anyway.
 """
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 
 from msgspec import Struct
 
@@ -12,6 +12,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.sentences import REASON, Clauses, CommandLine, Phrase, Sentence, command, listed
 from nyl.core.structs import replace
+from nyl.engine.rules.plans.limits import RunLimits
 from nyl.engine.rules.rollbacks.stage_rollbacks import RolledBackUnit, StageRollback
 lazy from nyl.engine.rules.rollbacks.pause_messages import describe_rollback
 
@@ -55,11 +56,15 @@ def unchecked_stage_warning(environment: str, stage: str, error: NylError) -> Di
     return Diagnostic(cause.code, message, cause.fix, Severity.WARNING, environment)
 
 
-def unfinished_stage_error(environment: str, stage: str, alone: CommandLine) -> NylError:
-    """Build the error of an environment that one command skips. `alone` deploys it without the earlier stage."""
+def unfinished_stage_objection(environment: str, limits: RunLimits, changing: Set[str]) -> Diagnostic | None:
+    """Object to a run that has `changing` units, if the same command has not finished an earlier stage."""
+    stage = limits.unfinished_stage
+    if stage is None or not changing:
+        return None
+    alone = command("reconcile", environment, unit=sorted(limits.only or ()))
     message = f"{environment} was not deployed, because the earlier stage {stage} has not finished this commit."
     fix = Sentence(f"finish {stage}, and repeat this command; to deploy {environment} first, run ", alone)
-    return NylError(Code.STAGE_UNFINISHED, message, fix, environment=environment)
+    return Diagnostic(Code.STAGE_UNFINISHED, message, fix, environment=environment)
 
 
 def _describe(stop: StageStop) -> str:
