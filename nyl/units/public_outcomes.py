@@ -86,7 +86,7 @@ def masked[OutcomeT](outcome: OutcomeT, masker: Masker) -> OutcomeT:
 
 
 def public_plan(
-    unit: ResolvedUnit, plan: PlanOutcome, masker: Masker, runner_values: RunnerValues | None = None
+    unit: ResolvedUnit, plan: PlanOutcome, masker: Masker, runner_values: RunnerValues | None
 ) -> PlanOutcome:
     """Mask a plan's addresses and paths, and drop undeclared and secret outputs. Raises if any is malformed.
 

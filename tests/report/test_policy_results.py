@@ -109,7 +109,7 @@ def test_a_shortened_comment_drops_output_before_names() -> None:
 
 def test_runner_values_are_masked_in_the_output_but_not_in_the_name_or_commit() -> None:
     report = replace(plan(checked(result("fail", output="security"))), policy_changes=PolicyChanges(("security",)))
-    masked = without_runner_values(report, {"TF_VAR_a": "security", "TF_VAR_b": "c0ffee00"}, (), keeps_outputs=True)
+    masked = without_runner_values(report, {"TF_VAR_a": "security", "TF_VAR_b": "c0ffee00"}, (), (), keeps_outputs=True)
     assert masked.environments[0].units[0].policies == (result("fail", output="***"),)
     assert masked.policy_changes == report.policy_changes
 
@@ -117,5 +117,5 @@ def test_runner_values_are_masked_in_the_output_but_not_in_the_name_or_commit() 
 def test_the_password_of_an_output_url_is_masked_in_the_output_of_a_policy() -> None:
     url = "postgres://app:hunter2@db/app"
     report = plan(replace(checked(result("fail", output=url)), outputs={"url": url}))
-    masked = without_runner_values(report, {}, (), keeps_outputs=True)
+    masked = without_runner_values(report, {}, (), (), keeps_outputs=True)
     assert masked.environments[0].units[0].policies == (result("fail", output="postgres://app:***@db/app"),)

@@ -88,7 +88,7 @@ def test_a_request_reaches_running_units_but_spares_their_names_outputs_and_plan
     assert running.mask("s3cret of database") == "*** of database"
     assert not running.reveals("s3cret")
     plan = Planned("1234", "sha256:abcd", values={"a.b1234": {"/size": "sha256:1234"}})
-    public = masked(public_plan(SimpleNamespace(kind="OpenTofu"), plan, running), running)
+    public = masked(public_plan(SimpleNamespace(kind="OpenTofu"), plan, running, None), running)
     assert (public.text, public.values) == ("***", plan.values)
 
 

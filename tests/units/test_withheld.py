@@ -179,7 +179,7 @@ def test_the_fix_suggests_only_edits_that_can_work() -> None:
 def test_a_secret_in_a_variable_that_is_not_sensitive_gets_a_warning(declaration: str, count: int) -> None:
     spec = {"source": {"path": "app"}, "env": {"secrets": {"TF_VAR_pw": "password", "other": "password"}}}
     module = parse_module({"main.tf": f"variable {declaration}\n".encode()}, "tofu")
-    assert len(list(exposed_secrets(spec, lambda: module))) == count
+    assert len(list(exposed_secrets(spec, lambda: module, ()))) == count
     assert len(list(exposed_secrets({"source": spec["source"]}, lambda: module, ["TF_VAR_pw", "other"]))) == count
 
 

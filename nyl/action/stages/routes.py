@@ -19,12 +19,12 @@ def stage_outputs(merged: Sequence[str] | None, stages: Sequence[Sequence[str]] 
     return {
         "merge-environments": "" if merged is None else json.dumps(merged),
         "stages": "" if stages is None else json.dumps(stages),
-        "route": "" if stages is None else route_output(stages),
+        "route": "" if stages is None else route_output(stages, planned=(), secrets=()),
         "staged-environments": "" if stages is None else json.dumps(list(chain(*stages))),
     }
 
 
-def route_output(stages: Sequence[Sequence[str]], planned: Sequence[str] = (), secrets: Sequence[str] = ()) -> str:
+def route_output(stages: Sequence[Sequence[str]], planned: Sequence[str], secrets: Sequence[str]) -> str:
     """Return the `route` output. It is JSON in a JSON string, because only a string can escape its brackets."""
     plain = json.dumps(json.dumps({"stages": stages, "planned": planned}))
     escaped = [_escape(characters, plain) for characters in _ROUTE_ESCAPES]

@@ -116,7 +116,7 @@ def with_overrides(
 
 
 def exposed_secrets(
-    spec: Mapping[str, Any], module: Callable[[], Module], github_secrets: Iterable[str] = ()
+    spec: Mapping[str, Any], module: Callable[[], Module], github_secrets: Iterable[str]
 ) -> Iterator[Diagnostic]:
     """Warn about each secret in an input variable that is neither `sensitive` nor `ephemeral`.
 

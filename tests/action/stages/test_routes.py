@@ -27,4 +27,4 @@ def test_github_keeps_the_route_despite_short_secrets(secrets):
 
 
 def test_the_route_avoids_the_brackets_of_a_secret_that_nyl_does_not_know():
-    assert unmasked({"route": route_output([])}, ["{\n[\n]\n}"])["route"]
+    assert unmasked({"route": route_output([], (), ())}, ["{\n[\n]\n}"])["route"]

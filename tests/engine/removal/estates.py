@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from nyl.core.structs import replace
-from nyl.engine.execution.scheduling.records import RunFacts
+from nyl.engine.execution.scheduling.records import NO_SECRETS, RunFacts
 from nyl.engine.removal.teardowns.agenda import TeardownAgenda
 from nyl.engine.removal.teardowns.coordinator import DeletionCoordinator
 from nyl.engine.removal.teardowns.findings import RemovalFindings
@@ -18,7 +18,7 @@ from tests.engine.builders import RUN, Estate, S, mark_leaving, unit
 from tests.engine.rules.tables import REQUEST
 
 ALLOWED = TeardownPermissions(allow_teardown=True)
-FACTS = RunFacts("dev", RUN, S, S, S)
+FACTS = RunFacts("dev", RUN, S, S, S, NO_SECRETS)
 REMOVED = Removed()
 
 

@@ -7,7 +7,7 @@ from typing import Any
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.execution.scheduling.records import RunFacts
+from nyl.engine.execution.scheduling.records import NO_SECRETS, RunFacts
 from nyl.engine.model.requests import Selection, SourceChoice
 from nyl.engine.prepare.environments.invocation import open_invocation
 from nyl.engine.prepare.environments.promotions import Promotions
@@ -63,7 +63,7 @@ class Branch:
     def tip(self, only: frozenset[str] | None = None) -> NewerTip | None:
         """Check the job against the branch."""
         estate = self.estate
-        facts = RunFacts("dev", RUN, S, S, DESIRED)
+        facts = RunFacts("dev", RUN, S, S, DESIRED, NO_SECRETS)
         ledger = estate.ledger()
         removals = mark_leaving(estate.removals(facts), ledger)
         ledger.renames.update(self.renames)

@@ -51,7 +51,7 @@ def edited(edit: Callable[[Any], object]) -> dict[str, Any]:
 
 
 def digest(plan: Any) -> str:
-    return read_plan(plan, destroy=False).change.digest
+    return read_plan(plan, destroy=False, mask=str).change.digest
 
 
 @pytest.mark.parametrize(
@@ -65,7 +65,7 @@ def digest(plan: Any) -> str:
 )
 def test_only_the_replacement_of_a_listed_type_is_routine(actions, listed, is_destructive) -> None:
     plan = edited(lambda plan: plan["resource_changes"][0]["change"].update(actions=actions))
-    change = read_plan(plan, destroy=False, routine={listed}).change
+    change = read_plan(plan, destroy=False, mask=str, routine={listed}).change
     assert (change.resources[0].is_destructive, bool(change.destructions)) == (is_destructive, is_destructive)
     assert change.digest == digest(plan)
 
@@ -80,7 +80,7 @@ def test_only_the_replacement_of_a_listed_type_is_routine(actions, listed, is_de
 )
 def test_tainted_and_deposed_objects_are_leftovers(fields, is_leftover) -> None:
     plan = edited(lambda plan: plan["resource_changes"][0].update(fields))
-    assert read_plan(plan, destroy=False).change.resources[0].leftover is is_leftover
+    assert read_plan(plan, destroy=False, mask=str).change.resources[0].leftover is is_leftover
 
 
 def resource(plan: Any, index: int = 0) -> Any:
@@ -128,7 +128,7 @@ def database(actions=("update",), key="key", old=1, new=2, serial=1, tier="a", e
     after = {**kept, "disk": [{"size": new, "used": kept["time"]}], "tier": tier}
     planned = {"actions": list(actions), "before": before, "after": after, "after_unknown": {"serial": True}}
     changes = [{"address": "aws_db.main", "change": planned, **(entry or {})}]
-    return read_plan(PLAN | {"resource_changes": changes}, destroy=False, key=key).change
+    return read_plan(PLAN | {"resource_changes": changes}, destroy=False, mask=str, key=key).change
 
 
 @pytest.mark.parametrize(
@@ -169,7 +169,7 @@ def test_another_change_has_another_digest(what: str) -> None:
 
 
 def test_removing_is_another_change_than_executing() -> None:
-    assert read_plan(PLAN, destroy=True).change.digest != digest(PLAN)
+    assert read_plan(PLAN, destroy=True, mask=str).change.digest != digest(PLAN)
 
 
 @pytest.mark.parametrize(
@@ -190,24 +190,24 @@ def test_numbers_count_with_every_digit(one: str, another: str) -> None:
 
 
 def test_changes_are_summarised() -> None:
-    assert read_plan(PLAN, destroy=False).change.steps == (
+    assert read_plan(PLAN, destroy=False, mask=str).change.steps == (
         "update aws_db.main",
         "create aws_vpc.main",
         "update output host",
     )
     replaced = edited(lambda plan: change(plan).update(actions=["create", "delete"]))
     moved = edited(lambda plan: resource(plan, 2).update(previous_address="aws_vpc.older"))
-    assert read_plan(replaced, destroy=False).change.steps[0] == "replace aws_db.main"
-    assert "move aws_vpc.old" in read_plan(moved, destroy=False).change.steps
+    assert read_plan(replaced, destroy=False, mask=str).change.steps[0] == "replace aws_db.main"
+    assert "move aws_vpc.old" in read_plan(moved, destroy=False, mask=str).change.steps
 
 
 def test_the_modules_outputs_and_variables_are_known() -> None:
-    found = read_plan(PLAN, destroy=False)
+    found = read_plan(PLAN, destroy=False, mask=str)
     assert found.module.outputs == {"host": False, "key": True}
     assert found.module.variables == {"size"}
     assert found.module.version == "1.11.4"
     assert found.change.applyable is True
-    assert read_plan(edited(lambda plan: plan.pop("applyable")), destroy=False).change.applyable is None
+    assert read_plan(edited(lambda plan: plan.pop("applyable")), destroy=False, mask=str).change.applyable is None
 
 
 @pytest.mark.parametrize(
@@ -215,7 +215,7 @@ def test_the_modules_outputs_and_variables_are_known() -> None:
 )
 def test_an_invalid_plan_is_rejected(plan: Any) -> None:
     with pytest.raises(PlanUnreadable):
-        read_plan(plan, destroy=False)
+        read_plan(plan, destroy=False, mask=str)
 
 
 def test_an_unknown_major_format_version_is_rejected() -> None:
@@ -234,7 +234,7 @@ def test_planned_outputs_exclude_unknown_and_sensitive_values() -> None:
         {"terraform_version": "1.9.0", "configuration": {"root_module": {}}, "output_changes": outputs}
     )
     plan = json.loads(document, parse_float=JSON_HOOKS["parse_float"])
-    assert read_plan(plan, destroy=False).change.outputs == {"known": [1.5, {"number": "2"}]}
+    assert read_plan(plan, destroy=False, mask=str).change.outputs == {"known": [1.5, {"number": "2"}]}
 
 
 # The tool is queried once for a root module's declarations, while the files and the tool stay the same.
@@ -433,7 +433,7 @@ def planned_at(time: str | None, after: Any, before: Any = "old", **parts: Any) 
     """Read a plan that sets an attribute and an output to `after`."""
     change = {"actions": ["update"], "before": {"input": before, "size": 1}, "after": {"input": after, "size": 2}}
     changes = {"resource_changes": [{"address": "a.b", "change": change}], "output_changes": {"all": change}}
-    return read_plan(PLAN | changes | parts | {"timestamp": time}, destroy=False).change
+    return read_plan(PLAN | changes | parts | {"timestamp": time}, destroy=False, mask=str).change
 
 
 @pytest.mark.parametrize("value", [str, "deployed at {}".format, lambda time: [{"tags": {"at": time}}, 1]])

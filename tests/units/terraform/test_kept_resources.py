@@ -38,7 +38,7 @@ def change_of(*actions):
     values = {"before": {"id": "1", "engine": "a"}, "after": {"engine": "b"}, "after_unknown": {"id": True}}
     resource = {"address": "aws_db.main", "change": {"actions": list(actions), **values}}
     plan = {"terraform_version": "1.12.6", "resource_changes": [resource], "configuration": {"root_module": {}}}
-    return read_plan(plan, destroy=False).change
+    return read_plan(plan, destroy=False, mask=str).change
 
 
 @pytest.mark.parametrize("actions", [("forget", "create"), ("create", "forget")], ids=["OpenTofu", "Terraform"])

@@ -171,10 +171,10 @@ def test_only_a_missing_key_or_a_new_null_is_a_removal(before, after, expected):
 def test_an_unknown_value_keeps_its_key(unknown, expected):
     change = {"actions": ["update"], "before": {"a": {"id": 1}}, "after": {}, "after_unknown": unknown}
     plan = {"terraform_version": "1.9.0", "output_changes": {"net": change}}
-    assert bool(read_plan(plan, destroy=False).change.output_losses) is expected
+    assert bool(read_plan(plan, destroy=False, mask=str).change.output_losses) is expected
 
 
 def test_a_decimal_that_becomes_an_integer_loses_no_key():
     change = json.loads('{"actions": ["update"], "before": 1.5, "after": 2}', **JSON_HOOKS)
     plan = {"terraform_version": "1.9.0", "output_changes": {"size": change}}
-    assert not read_plan(plan, destroy=False).change.output_losses
+    assert not read_plan(plan, destroy=False, mask=str).change.output_losses

@@ -29,7 +29,7 @@ from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.ids import new_id
 from nyl.core.structs import replace
 from nyl.engine.execution.reports.run_rows import dead_run_row
-from nyl.engine.execution.scheduling.records import RunFacts
+from nyl.engine.execution.scheduling.records import NO_SECRETS, RunFacts
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind, Result, UnitReport
 from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.prepare.environments.invocation import Invocation
@@ -168,6 +168,7 @@ def _decide(invocation: Invocation, transaction: Transaction, reason: str, snaps
         source_commit=commit,
         source_revision=commit,
         read_desired=snapshot.desired_commit,
+        secrets=NO_SECRETS,
         operation=OPERATION,
         reason=reason,
     )

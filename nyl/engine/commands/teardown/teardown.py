@@ -19,7 +19,7 @@ from nyl.engine.commands.teardown.conclusion import TeardownConclusion
 from nyl.engine.execution.drivers.executor import UnitExecutor
 from nyl.engine.execution.scheduling.approvals import Approvable, BoundApprovals, bind_approvals, check_named
 from nyl.engine.execution.scheduling.approvers import find_approvers
-from nyl.engine.execution.scheduling.records import RunFacts
+from nyl.engine.execution.scheduling.records import NO_SECRETS, RunFacts
 from nyl.engine.model.events import Announcement, Step
 from nyl.engine.model.requests import TeardownRequest
 from nyl.engine.model.results import EnvironmentReport, Report, ReportKind
@@ -224,6 +224,7 @@ class TeardownRun(Run):
             source_commit=commit,
             source_revision=commit,
             read_desired=snapshot.desired_commit,
+            secrets=NO_SECRETS,
             operation=OPERATION,
             reason=self._request.reason or "",
             approver=self._approver,

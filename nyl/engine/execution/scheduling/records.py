@@ -44,8 +44,26 @@ lazy from nyl.core.masking import secret_ranges
 lazy from nyl.units.admission import requested_variables
 
 
+class RunSecrets(Struct, frozen=True):
+    """The functions through which a run's documents note its secrets."""
+
+    values: Callable[[], Collection[str]]
+    """Returns the values of the GitHub secrets that this job knows."""
+    variables: Callable[[], Collection[str]]
+    """Returns the names of the variables that have the value of a GitHub secret."""
+    with_versions: Callable[[str, Receipt], Receipt] | None
+    """Adds the versions of a unit's SOPS secrets to its new receipt, so that a later run notices a rotation.
+
+    None for other secret providers.
+    """
+
+
+NO_SECRETS = RunSecrets(values=tuple, variables=tuple, with_versions=None)
+"""For a command that executes no unit, and so stores no new spec or receipt."""
+
+
 class RunFacts(Struct, frozen=True):
-    """The values that all documents of a run share, and the functions that give access to its secrets."""
+    """The values that all documents of a run share."""
 
     environment: str
     run: str
@@ -53,6 +71,7 @@ class RunFacts(Struct, frozen=True):
     source_revision: str
     read_desired: str
     """The ID of the commit that was the tip of the state's `desired` branch when the run read it."""
+    secrets: RunSecrets
     operation: str = "reconcile"
     """The command's name, as stored in the lease, the run ref and the transition commit."""
     reason: str = ""
@@ -61,18 +80,12 @@ class RunFacts(Struct, frozen=True):
     """None if the invocation has no approvals, and no reviewer of its job is known."""
     reapply: Data = {}
     """For the audit record: who forced units with --reapply, and why."""
-    secret_values: Callable[[], Collection[str]] = lambda: ()
-    """Returns the values of the GitHub secrets that this job knows."""
-    secret_variables: Callable[[], Collection[str]] = lambda: ()
-    """Returns the names of the variables that have the value of a GitHub secret."""
-    with_secret_versions: Callable[[str, Receipt], Receipt] = lambda _unit, receipt: receipt
-    """Adds the versions of a unit's SOPS secrets to its new receipt, so that a later run notices a rotation."""
 
     def locate_secrets(self, values: Data) -> SecretRanges:
         """Return the positions of the known GitHub secrets in values that are about to be stored."""
         if not values:
             return {}
-        secrets = self.secret_values()
+        secrets = self.secrets.values()
         if not secrets:
             return {}
         return secret_ranges(values, secrets)
@@ -80,7 +93,7 @@ class RunFacts(Struct, frozen=True):
     @classmethod
     def dry_run(cls, environment: str, source: Source, read_desired: str = "") -> Self:
         """Return the facts of a run that is only predicted, and so has no run ID."""
-        return cls(environment, "", source.commit, source.revision, read_desired)
+        return cls(environment, "", source.commit, source.revision, read_desired, NO_SECRETS)
 
 
 def desired_document(
@@ -168,7 +181,7 @@ def receipt_checkpoint(
         artifacts={name: digest(artifact) for name, artifact in outcome.artifacts.items()},
         approval=approval,
         dependency_runs=document.inputs.dependency_runs,
-        secret_variables=requested_variables(document.resolved_spec, facts.secret_variables()),
+        secret_variables=requested_variables(document.resolved_spec, facts.secrets.variables()),
         secret_ranges=facts.locate_secrets(outputs),
         artifact_secret_ranges=facts.locate_secrets(outcome.artifacts),
         sensitive_reads=unit.rendered.sensitive_reads,
@@ -177,8 +190,8 @@ def receipt_checkpoint(
         reads=outcome.reads,
         variable_hashes=outcome.variable_hashes,
     )
-    if not is_inspected:
-        receipt = facts.with_secret_versions(unit.name, receipt)
+    if not is_inspected and facts.secrets.with_versions is not None:
+        receipt = facts.secrets.with_versions(unit.name, receipt)
     # The driver's test results are valid for exactly this execution, which is their `subject`.
     subject = Subject(document.unit.uid, receipt.execution_key, receipt.run)
     attestations = merge_results(None, subject, driver_results(outcome.attestations, finished))

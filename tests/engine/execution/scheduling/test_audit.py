@@ -5,7 +5,7 @@ from typing import Any
 from nyl.core.structs import replace
 from nyl.engine.execution.scheduling.agenda import AnyOutcome, Ended, Started
 from nyl.engine.execution.scheduling.audit import audit_details, drift_repaired
-from nyl.engine.execution.scheduling.records import RunFacts
+from nyl.engine.execution.scheduling.records import NO_SECRETS, RunFacts
 from nyl.engine.rules.executions.decision import Decision, DecisionStatus
 from nyl.engine.rules.plans.approvers import Approver, ApproverIdentity
 from nyl.engine.rules.plans.permissions import Consent
@@ -13,7 +13,7 @@ from nyl.units.outcomes import Succeeded
 from tests.engine.builders import BREAKS, DESIRED, KEY, NOW, RUN, S, check, desired, unit
 
 ALICE = Approver(("alice",), "https://ci/7", ApproverIdentity.LOCAL)
-FACTS = RunFacts("dev", RUN, S, S, DESIRED, approver=ALICE, reapply={"by": "alice", "reason": "rotate"})
+FACTS = RunFacts("dev", RUN, S, S, DESIRED, NO_SECRETS, approver=ALICE, reapply={"by": "alice", "reason": "rotate"})
 UNITS = check(unit("a"), unit("b"))
 
 

@@ -9,6 +9,7 @@ from nyl.core.canonical import digest
 from nyl.core.structs import replace
 from nyl.engine.execution.scheduling.record_changes import needs_new_document
 from nyl.engine.execution.scheduling.records import (
+    NO_SECRETS,
     RunFacts,
     condition_checkpoint,
     desired_document,
@@ -36,7 +37,7 @@ from tests.engine.builders import (
     unit,
 )
 
-FACTS = RunFacts("dev", RUN, S, "refs/nyl-worktrees/x", DESIRED)
+FACTS = RunFacts("dev", RUN, S, "refs/nyl-worktrees/x", DESIRED, NO_SECRETS)
 OUTPUTS = {"host": OutputDeclaration("string"), "password": OutputDeclaration("string", sensitive=True)}
 DB = check(unit("db", outputs=OUTPUTS))["db"]
 RESOLVED = Resolution(Decision(DecisionStatus.READY), KEY, DB.rendered.spec, InputRecord(variables=("TOKEN",)))

@@ -8,7 +8,7 @@ import pytest
 
 from nyl.core.structs import replace
 from nyl.engine.execution.scheduling.agenda import Ended, Started
-from nyl.engine.execution.scheduling.records import RunFacts
+from nyl.engine.execution.scheduling.records import NO_SECRETS, RunFacts
 from nyl.engine.removal.evidence.similar_units import SimilarUnit
 from nyl.engine.removal.reports.leaving_reports import recorded_before
 from nyl.engine.removal.teardowns.checkpoints import driver_options, reclassify_failed_plan, teardown_checkpoint
@@ -210,7 +210,7 @@ def test_a_declared_unit_is_recreated_after_its_teardown(document, owned, expect
     assert may_be_recreated(document, owned) is expected
 
 
-FACTS = RunFacts("dev", RUN, S, S, DESIRED)
+FACTS = RunFacts("dev", RUN, S, S, DESIRED, NO_SECRETS)
 BEFORE = NOW + timedelta(hours=-1)
 WAIT = TeardownWait(EARLIER, BEFORE, "pruning", {"left": 2})
 WAITING = replace(APPLIED, teardown=WAIT)

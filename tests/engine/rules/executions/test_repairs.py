@@ -9,7 +9,7 @@ from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
 from nyl.engine.commands.recovery.changes import accept, retry
 from nyl.engine.execution.scheduling.agenda import Ended, Started
-from nyl.engine.execution.scheduling.records import RunFacts, condition_checkpoint, receipt_checkpoint
+from nyl.engine.execution.scheduling.records import NO_SECRETS, RunFacts, condition_checkpoint, receipt_checkpoint
 from nyl.engine.model.stops import Cause
 from nyl.engine.model.traits import presumed_traits
 from nyl.engine.removal.teardowns.checkpoints import teardown_checkpoint
@@ -72,7 +72,7 @@ UNBORN = replace(HELD, unit=replace(HELD.unit, uid=None))
 DIGEST = "sha256:" + "d" * 64
 BROKEN = Failed(FailureCategory.EXECUTION, False, "exit code 1")
 VANISHED = Uncertain("it was killed")
-FACTS = RunFacts("dev", RUN, S, S, DESIRED)
+FACTS = RunFacts("dev", RUN, S, S, DESIRED, NO_SECRETS)
 OMISSION = Deletion(DeletionReason.OMISSION, DeletionIntent.TEARDOWN)
 
 
