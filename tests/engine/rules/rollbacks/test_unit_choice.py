@@ -83,6 +83,18 @@ def test_a_commit_that_is_one_versions_own_and_anothers_origin_is_accepted_only_
     assert choose_past("v0", *runs, undone="v2") == "v0"
 
 
+def test_the_origin_of_the_present_version_restores_an_earlier_one_only_in_a_range():
+    runs = ("v0", V0, "v0"), ("v1", V1, "v0"), ("v1", version(2, source_commit="v1"), "v1")
+    with pytest.raises(NylError, match="the present version of mailer or an earlier one") as raised:
+        choose_past("v1", *runs)
+    assert "--revision v1..v1`" in raised.value.diagnostic.fix
+    assert choose_past("v1", *runs, undone="v1") == "v1"
+
+
+def test_a_commit_that_only_deployed_the_present_version_restores_the_earlier_one():
+    assert choose_past("v1", ("v1", V1, "v0"), ("v1", version(2, source_commit="v1"), "built")) == "v1"
+
+
 def test_versions_that_differ_only_in_an_output_are_one_version():
     first, second = reading(0, "db-a"), reading(1, "db-b", spec=V0.spec)
     assert choose_past("v0", ("v0", first, "v0"), ("v1", second, "v0"), ("v2", V2, "v2")) == "v0"
