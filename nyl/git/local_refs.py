@@ -10,7 +10,7 @@ from pathlib import Path
 from nyl.git.project_remote import ORIGIN, USUAL_BRANCHES, remote_name
 from nyl.git.repository import Repository
 
-REF_FORMAT = "%(objectname)%09%(refname)"
+_REF_FORMAT = "%(objectname)%09%(refname)"
 
 _SYMBOLIC_REF_PREFIX = "ref: "
 
@@ -25,12 +25,12 @@ def refs_below(repository: Repository, namespace: str) -> dict[str, str]:
 
 def list_refs(repository: Repository, *names: str) -> dict[str, str]:
     """Return the object IDs of the refs at or under `names`, by full name, using one Git process."""
-    return parse_refs(repository.checked("for-each-ref", f"--format={REF_FORMAT}", "--", *names)) if names else {}
+    return parse_refs(repository.checked("for-each-ref", f"--format={_REF_FORMAT}", "--", *names)) if names else {}
 
 
 def tags_at(repository: Repository, commit: str) -> dict[str, str]:
     """Return the lightweight and annotated tags of a commit, by full name."""
-    listing = repository.checked("for-each-ref", f"--format={REF_FORMAT}", f"--points-at={commit}", "refs/tags")
+    listing = repository.checked("for-each-ref", f"--format={_REF_FORMAT}", f"--points-at={commit}", "refs/tags")
     return parse_refs(listing)
 
 
@@ -55,7 +55,7 @@ def last_shared_commits(repository: Repository, commit: str, branch: str) -> lis
 
 
 def parse_refs(listing: bytes) -> dict[str, str]:
-    """Parse output in REF_FORMAT, which is also the format of `git ls-remote`."""
+    """Parse output in _REF_FORMAT, which is also the format of `git ls-remote`."""
     lines = (os.fsdecode(line).partition("\t") for line in listing.splitlines())
     return {ref: oid for oid, _, ref in lines}
 

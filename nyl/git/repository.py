@@ -80,19 +80,12 @@ class Repository:
         """Open a bare repository of a known format without starting Git."""
         return cls(_Layout(git_dir, git_dir, object_format, None), gateway, clock, on_wait)
 
-    def with_gitpython(self) -> Repository:
-        """Return a copy that runs its commands through GitPython. It is slow to import, so only mirrors use it."""
-        return self._with_gateway(self.gateway.with_gitpython())
-
     def with_deadline(self, deadline: float) -> Repository:
         """Return a copy whose network commands are not retried, and stop when `time.monotonic()` reaches `deadline`.
 
         The deadline also applies to the mirrors that are opened from the copy.
         """
-        return self._with_gateway(replace(self.gateway, deadline=deadline))
-
-    def _with_gateway(self, gateway: Gateway) -> Repository:
-        copy = Repository(self._layout, gateway, self.clock, self.on_wait)
+        copy = Repository(self._layout, replace(self.gateway, deadline=deadline), self.clock, self.on_wait)
         copy.signing = self.signing
         return copy
 

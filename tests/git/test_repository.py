@@ -61,12 +61,13 @@ def test_a_missing_git_is_reported(scene: Scene, tmp_path: Path) -> None:
     assert caught.value.diagnostic.code is Code.GIT_UNAVAILABLE
 
 
-def test_a_system_that_starts_no_git_is_not_treated_as_one_without(tmp_path: Path) -> None:
-    def refuse(*_: object) -> NoReturn:
+def test_a_system_that_starts_no_git_is_not_treated_as_one_without(tmp_path: Path, monkeypatch) -> None:
+    def refuse(*_: object, **__: object) -> NoReturn:
         raise OSError(errno.EMFILE, "Too many open files")
 
+    monkeypatch.setattr("nyl.git.process.Popen", refuse)
     with pytest.raises(NylError) as caught:
-        Gateway({}, frozenset(), start_git=refuse).start(["status"], tmp_path)
+        Gateway({}).start(["status"], tmp_path)
     assert caught.value.diagnostic.code is Code.GIT_FAILED
     assert "ulimit" in caught.value.diagnostic.fix
 
@@ -132,7 +133,7 @@ def test_a_bare_repository_that_another_user_put_into_a_shared_directory_is_reje
 def test_a_hooks_environment_does_not_mislead(scene: Scene, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     decoy = Decoy.lay(tmp_path / "decoy", scene.environ)
     before = decoy.bytes()
-    # GitPython starts from the process's own environment, so the leak must be there, too.
+    # A child process would inherit the process's own environment, so the leak must be there, too.
     for name, value in decoy.environ().items():
         monkeypatch.setenv(name, value)
     repository = scene.open(extra=decoy.environ())

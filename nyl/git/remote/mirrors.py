@@ -7,28 +7,20 @@ functions returns a `Remote`, and uses the persistent mirror if there is one:
     mirror              fetching                                    opens or creates the cached mirror
     offline_mirror      reading earlier fetches, for `--offline`    opens the cached mirror, or the project's repository
     persistent_mirror   storing unpushed state, for `--local`       creates one, as a copy of the cached mirror
-
-Mirrors are fetched through GitPython's command API. Its `Repo` class is unsuitable because it reads the GIT_* variables
-that Git sets for a hook, and its `Remote.fetch` depends on FETCH_HEAD, which concurrent fetches overwrite.
 """
 
 import hashlib
 import os
 import shutil
 import tempfile
-from collections.abc import Callable, Sequence
 from pathlib import Path
-
-lazy from git.cmd import Git
 
 from nyl.core.structs import replace
 from nyl.core.system import file_lock
-from nyl.git.local_refs import REF_FORMAT, parse_refs
-from nyl.git.process import gitpython_commands, start_failed
 from nyl.git.refs import check_url, is_local, without_credentials
 from nyl.git.remote.mirror_credentials import token_fix, transport_settings
 from nyl.git.remote.network import NetworkCommand, run_network_command, succeeded, unavailable
-from nyl.git.remote.remotes import FETCH_OPTIONS, Remote
+from nyl.git.remote.remotes import Remote
 from nyl.git.repository import Repository
 from nyl.git.variables import DEFAULT_TIMEOUT
 
@@ -54,7 +46,7 @@ def mirror(project: Repository, cache: Path, url: str, timeout: float = DEFAULT_
                 # A partly deleted cache can leave the mirror's directory behind, without its HEAD.
                 shutil.rmtree(_cached_path(cache, url), ignore_errors=True)
                 _create(project, url, git_dir, object_format)
-    return _Mirror(_open(project, url, git_dir, object_format).with_gitpython(), url, timeout)
+    return _Mirror(_open(project, url, git_dir, object_format), url, timeout)
 
 
 def offline_mirror(project: Repository, cache: Path, url: str) -> Remote:
@@ -81,17 +73,11 @@ def persistent_mirror(project: Repository, cache: Path, url: str) -> Remote:
 
 
 class _Mirror(Remote):
-    """A remote that fetches through GitPython. Unlike the user's clone, a mirror may always omit history."""
+    """A remote that fetches into a mirror. Unlike the user's clone, a mirror may always omit history."""
 
     @property
     def may_be_shallow(self) -> bool:
         return True
-
-    def _fetch_refspecs(self, refspecs: Sequence[str], options: Sequence[str]) -> None:
-        _gitpython(self._run_fetch).fetch(*FETCH_OPTIONS, *options, "--", self._address, *refspecs, prune=True)
-
-    def _read_refs(self, namespace: str) -> dict[str, str]:
-        return parse_refs(_gitpython(self.repository.checked).for_each_ref(namespace, format=REF_FORMAT))
 
 
 def _create(project: Repository, url: str, git_dir: Path, object_format: str, copy_from: Path | None = None) -> None:
@@ -101,22 +87,13 @@ def _create(project: Repository, url: str, git_dir: Path, object_format: str, co
         repository = _open(project, url, staging, object_format)
         # Ignore the user's template and ref format. nyl can remove a killed fetch's locks only if refs are files.
         options = ("--bare", "--template=", f"--object-format={object_format}", "--initial-branch=none")
-        # GitPython rejects --template as unsafe, so nyl starts this command itself.
         repository.checked("-c", "init.defaultRefFormat=files", "init", *options)
         if copy_from and (copy_from / "HEAD").exists():
-            git = _gitpython(repository.with_gitpython().checked)
-            git.fetch("--", str(copy_from), "+refs/*:refs/*", quiet=True, no_tags=True, update_shallow=True)
+            fetch = ("fetch", "--quiet", "--no-tags", "--update-shallow")
+            repository.checked(*fetch, "--", str(copy_from), "+refs/*:refs/*")
         staging.rename(git_dir)
     finally:
         shutil.rmtree(staging, ignore_errors=True)
-
-
-def _gitpython(run: Callable[..., object]) -> Git:
-    """Return GitPython's command API, in which `git.fetch("origin")` calls `run("fetch", "origin")`."""
-    try:
-        return gitpython_commands(run)
-    except OSError as error:
-        raise start_failed(error) from error
 
 
 def _open(project: Repository, url: str, git_dir: Path, object_format: str) -> Repository:
@@ -160,7 +137,7 @@ def _remote_object_format(project: Repository, url: str, timeout: float) -> str:
         command = NetworkCommand(["ls-remote", "--", url], f"list the refs of {shown}", timeout)
         # Run in an empty directory. In the project, Git would send its `http.extraHeader` token to this repository.
         outside = _open(project, url, Path(empty), project.object_format)
-        result = run_network_command(outside.with_gitpython(), command).result
+        result = run_network_command(outside, command).result
         if not succeeded(result):
             raise unavailable(shown, result, token_fix(project, url))
         first_id = result.stdout.partition(b"\t")[0]

@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from msgspec import Struct
+lazy from git import GitError, Repo  # noqa: TID251 -- only `nyl init --kubernetes` loads it
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError, NylErrors
@@ -55,9 +56,7 @@ def initialize_kubernetes(folder: Path, environ: Mapping[str, str]) -> Initializ
     files = _template_files(_KUBERNETES)
     if not (folder / FILE_NAME).is_file():
         files |= _settings_file()
-    existing_folder = next(path for path in (folder, *folder.parents) if path.is_dir())
-    remotes = Gateway.from_environ(environ).run(["remote"], existing_folder).stdout.strip()
-    if not remotes:
+    if not _has_remote(folder, environ):
         files[_TARGET] += _LOCAL_PUBLICATION  # The file ends with the target's `spec.publication`.
     return replace(_write_project(folder, files, environ), is_kubernetes=True)
 
@@ -108,11 +107,28 @@ def _reject_existing(folder: Path, files: Mapping[str, bytes]) -> None:
         raise NylErrors(problems)
 
 
-def _init_repository(folder: Path, environ: Mapping[str, str]) -> bool:
-    gateway = Gateway.from_environ(environ)
-    if gateway.run(["rev-parse", "--git-dir"], folder).code == 0:
+def _is_in_repository(folder: Path, environ: Mapping[str, str]) -> bool:
+    return Gateway.from_environ(environ).run(["rev-parse", "--git-dir"], folder).code == 0
+
+
+def _has_remote(folder: Path, environ: Mapping[str, str]) -> bool:
+    """Return whether `folder`, which need not exist yet, is in a repository with a remote."""
+    existing_folder = next(path for path in (folder, *folder.parents) if path.is_dir())
+    if not _is_in_repository(existing_folder, environ):
         return False
-    result = gateway.run(["init", "--quiet"], folder)
+    try:
+        with Repo(existing_folder.resolve(), search_parent_directories=True) as repository:
+            # `Repo.remotes` runs `git config list`, which Git 2.39 lacks.
+            return bool(repository.git.remote())
+    except GitError as error:
+        fix = "run `git remote` in that directory to diagnose the error"
+        raise NylError(Code.GIT_FAILED, f"Cannot list the remotes of {existing_folder}: {error}", fix) from error
+
+
+def _init_repository(folder: Path, environ: Mapping[str, str]) -> bool:
+    if _is_in_repository(folder, environ):
+        return False
+    result = Gateway.from_environ(environ).run(["init", "--quiet"], folder)
     if result.code != 0:
         fix = "run `git init` in that directory to diagnose the error"
         raise NylError(Code.GIT_FAILED, f"git init in {folder} failed: {result.stderr}", fix)

@@ -3,7 +3,6 @@
 import os
 import signal
 import subprocess
-import sys
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -16,7 +15,6 @@ from nyl.core.process.supervision import ToolCall
 from nyl.core.process.tools import run_tool
 from nyl.core.tool_result import ToolResult
 from nyl.git.process import Gateway
-from tests.support.tools import tool
 
 pytestmark = pytest.mark.linux  # Python uses vfork only there
 
@@ -43,12 +41,11 @@ def run_shell(script: str, cwd: Path) -> ToolResult:
     return run_tool(ToolCall(["sh", "-c", script], cwd, os.environ, print, CancellationToken(), stdin=b"input\n"))
 
 
-@pytest.mark.parametrize("gitpython", [False, True])
-def test_git_killed_before_exec_is_restarted(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, gitpython: bool) -> None:
+def test_git_killed_before_exec_is_restarted(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     gateway = Gateway.from_environ(os.environ)
     pending = kill_next_children(monkeypatch, *CANCELLING_SIGNALS)
 
-    result = (gateway.with_gitpython() if gitpython else gateway).run(["stripspace"], tmp_path, b"input")
+    result = gateway.run(["stripspace"], tmp_path, b"input")
 
     assert (result.code, result.stdout, pending) == (0, b"input\n", [])
 
@@ -76,20 +73,3 @@ def test_a_child_that_has_not_finished_its_exec_is_not_awaited() -> None:
     finally:
         os.kill(pid, signal.SIGKILL)
         os.waitpid(pid, 0)
-
-
-@pytest.mark.tools
-def test_ctrl_c_does_not_fail_the_version_check_of_gitpython(tmp_path: Path) -> None:
-    git = tmp_path / "interrupted-git"
-    git.write_text(f"#!{sys.executable}\nimport os, sys\nos.kill(0, 2)\nos.execv({str(tool('git'))!r}, sys.argv)\n")
-    git.chmod(0o755)
-    program = (
-        "import os, pathlib, signal; from nyl.git.process import Gateway\n"
-        "signal.signal(signal.SIGINT, lambda *_: print('cancelled'))\n"
-        "print(Gateway.from_environ(os.environ).with_gitpython().run(['version'], pathlib.Path()).code)"
-    )
-    environ = os.environ | {"GIT_PYTHON_GIT_EXECUTABLE": str(git)}
-
-    output = subprocess.check_output([sys.executable, "-c", program], env=environ, start_new_session=True, text=True)
-
-    assert output.split() == ["cancelled", "0"]

@@ -1,11 +1,8 @@
 """Repositories that nyl fetches other repositories into."""
 
-import os
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any
 
-import git
 import pytest
 
 from nyl.git.remote.mirrors import mirror, persistent_mirror
@@ -39,31 +36,8 @@ def test_the_projects_repository_stays_as_it_is(scene: Scene, tmp_path: Path) ->
     assert scene.git("for-each-ref") == before
 
 
-def test_gitpython_runs_the_commands_of_mirrors_only(
-    scene: Scene, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    arguments: set[str] = set()
-    execute = git.Git.execute
-
-    def record(self: git.Git, command: list[str], **options: Any) -> Any:
-        arguments.update(command)
-        return execute(self, command, **options)
-
-    monkeypatch.setattr(git.Git, "execute", record)
-    Remote(scene.open(), "origin").fetch("refs/heads/main")
-    assert not arguments
-    fetched(scene, tmp_path / "cache", str(scene.origin))
-    assert {"ls-remote", "fetch", "for-each-ref"} <= arguments
-
-
-def test_gitpython_accepts_the_options_of_every_command(
-    scene: Scene, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_persistent_mirror_starts_as_a_copy_of_the_cached_one(scene: Scene, tmp_path: Path) -> None:
     project, cache, url = scene.open(), tmp_path / "cache", str(scene.origin)
-    # With a variable to unset, the command would start with `env -u`, and GitPython would not check it.
-    for name in os.environ.keys() - project.gateway.variables.keys():
-        monkeypatch.delenv(name)
-    assert not project.gateway.unset
 
     mirror(project, cache, url).fetch("refs/heads/main")
 

@@ -1,5 +1,6 @@
 """The project that `nyl init` writes."""
 
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -11,7 +12,7 @@ from nyl.core.diagnostics import NylError
 from nyl.git.repository import Repository
 from nyl.project.config import load_config
 from nyl.project.loading.discovery import discover
-from nyl.project.scaffold.initialize import initialize
+from nyl.project.scaffold.initialize import initialize, initialize_kubernetes
 from nyl.units.registry import DriverRegistry
 from tests.project.repositories import ENVIRON, new_repository, worktree_of
 
@@ -92,3 +93,30 @@ def test_files_that_git_ignores_here_are_reported(tmp_path: Path) -> None:
     (tmp_path / ".gitignore").write_text("*.yaml\n")
     made = initialize(tmp_path / "b", ENVIRON)
     assert made.ignored == ("environments/dev.yaml", "units/announcement.yaml", "units/greeting.yaml")
+
+
+REMOTE = "git remote add origin ../origin.git"
+INCLUDED_REMOTE = "git config -f .git/more remote.origin.url ../origin.git && git config 'includeIf.gitdir:/.path' more"
+WORKTREE = "git -c user.name=a -c user.email=a@example.com commit --allow-empty -m a && git worktree add app"
+
+
+@pytest.mark.parametrize(
+    ("setup", "has_remote"),
+    [
+        ("true", False),
+        ("git init", False),
+        (f"git init && {REMOTE}", True),
+        (f"git init && {REMOTE} && git init app", False),
+        (f"git init --object-format=sha256 && {REMOTE}", True),
+        (f"git -c init.defaultRefFormat=reftable init && {REMOTE}", True),
+        (f"git init && {REMOTE} && {WORKTREE}", True),
+        (f"git init && {INCLUDED_REMOTE}", True),
+    ],
+)
+def test_a_target_publishes_locally_only_without_a_remote(tmp_path, monkeypatch, setup, has_remote):
+    subprocess.run(setup, shell=True, cwd=tmp_path, env=ENVIRON, check=True, capture_output=True)
+    monkeypatch.setenv("GIT_DIR", str(tmp_path / "elsewhere"))
+
+    made = initialize_kubernetes(tmp_path / "app" / "new", ENVIRON)
+
+    assert ("repoURL: ." not in (made.folder / "targets/dev.yaml").read_text()) == has_remote
