@@ -28,7 +28,7 @@ _MAX_DEPTH = 8
 _MAX_VALUE_LENGTH = 160
 """A fix shows an example instead of a corrected value that has more characters."""
 _BOOLEANS = {**dict.fromkeys(("true", "yes", "on", "1"), True), **dict.fromkeys(("false", "no", "off", "0"), False)}
-_NO_VALUE = object()
+_NO_VALUE = sentinel("_NO_VALUE")
 """Means that the user wrote no usable value. None cannot mean that, because it is YAML's `null`."""
 _SYNONYMS = {
     "dependsOn": ("after", "dependencies", "needs", "requires"),

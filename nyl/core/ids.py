@@ -1,13 +1,12 @@
 """Identifiers: time-ordered ids of runs and incarnations, and random nonces."""
 
 import os
-
-lazy import uuid_utils
+lazy import uuid
 
 
 def new_id() -> str:
     """Return a UUIDv7, so that run and incarnation IDs sort by creation time."""
-    return str(uuid_utils.uuid7())
+    return str(uuid.uuid7())
 
 
 def new_nonce() -> str:

@@ -1,7 +1,6 @@
 """Render dependency graphs for Mermaid and Graphviz."""
 
 from collections.abc import Mapping
-from types import MappingProxyType
 
 from msgspec import Struct
 
@@ -16,7 +15,7 @@ class Highlight(Struct, frozen=True):
     style: str
 
 
-_NO_MARKS: Mapping[str, Highlight] = MappingProxyType({})
+_NO_MARKS: Mapping[str, Highlight] = frozendict()
 
 
 def mermaid_text(graph: UnitGraph, marks: Mapping[str, Highlight] = _NO_MARKS) -> str:

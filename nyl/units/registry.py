@@ -16,7 +16,6 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
-from types import MappingProxyType
 from typing import Any
 lazy from importlib.metadata import entry_points
 
@@ -33,7 +32,7 @@ lazy from nyl.units.protocol import GuardedDriver, protocol_problems
 _ENTRY_POINT_GROUP = "nyl.drivers"
 INSTALL_DRIVER = "install the package that provides the driver"
 # (API version, kind) -> (module, class). Packages cannot add kinds to the built-in API version, `UNITS`.
-_BUILT_IN: Mapping[tuple[str, str], tuple[str, str]] = MappingProxyType(
+_BUILT_IN: Mapping[tuple[str, str], tuple[str, str]] = frozendict(
     {
         (UNITS, "Command"): ("nyl.units.commands.driver", "CommandDriver"),
         (UNITS, "KubernetesPublication"): ("nyl.units.publication.driver", "KubernetesPublicationDriver"),

@@ -3,7 +3,6 @@
 import hashlib
 from collections.abc import Mapping
 from pathlib import Path
-from types import MappingProxyType
 
 import pytest
 
@@ -110,7 +109,7 @@ def test_a_locked_file_is_a_regular_one(scene: Scene, path: str) -> None:
     assert caught.value.diagnostic.code in (Code.PATH_REFUSED, Code.SOURCE_INPUT)
 
 
-def vendored(scene: Scene, elsewhere: Direct | None, captured: Mapping[str, bytes] = MappingProxyType({})) -> Vendored:
+def vendored(scene: Scene, elsewhere: Direct | None, captured: Mapping[str, bytes] = frozendict()) -> Vendored:
     """A vendor directory of the working tree that holds some files."""
     entries = {}
     for key, data in captured.items():

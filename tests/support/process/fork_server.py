@@ -29,7 +29,7 @@ import nyl
 _PR_SET_CHILD_SUBREAPER = 36
 
 _IMPORTED_LATER = (
-    *("git", "jsonschema", "yaml", "jinja2", "rich.console", "rfc8785", "pathspec", "uuid_utils"),
+    *("git", "jsonschema", "yaml", "jinja2", "rich.console", "rfc8785", "pathspec", "uuid"),
     *("difflib", "encodings.utf_8_sig", "sqlite3", "importlib.metadata"),
     *("github", "github.Repository", "requests", "tenacity"),
 )

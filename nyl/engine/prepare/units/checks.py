@@ -8,7 +8,6 @@ Suppose that `app` reads the output `host` of `db`. `check_units` makes three pa
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
@@ -84,7 +83,7 @@ def check_units(
     driver_of: Callable[[RenderedUnit], Driver],
     scope: ReferenceScope,
     problems: Problems,
-    expansions: Mapping[str, Expansion] = MappingProxyType({}),
+    expansions: Mapping[str, Expansion] = frozendict(),
 ) -> dict[str, CheckedUnit]:
     """Check an environment's enabled units and their references, adding every error to `problems`.
 

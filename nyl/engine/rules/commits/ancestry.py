@@ -22,7 +22,7 @@ from nyl.core.text import enumerated
 from nyl.engine.rules.removal.lifecycle import Kind
 lazy from nyl.engine.rules.advice.next_steps import newer_commit_step
 
-_ABSENT = object()
+_ABSENT = sentinel("_ABSENT")
 
 
 class UnitVersion(Struct, frozen=True):

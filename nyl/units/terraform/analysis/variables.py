@@ -14,7 +14,7 @@ from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.configuration import NOT_LITERAL, constant, parse_files
 from nyl.units.terraform.analysis.values import ANY, Value, either, options
 
-UNSET = object()
+UNSET = sentinel("UNSET")
 """Pass this as the `default` of a lookup. If it is returned, nothing sets the variable."""
 
 
