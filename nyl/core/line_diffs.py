@@ -17,6 +17,7 @@ from itertools import pairwise
 
 from msgspec import Struct
 
+_UNMATCHABLE = sentinel("_UNMATCHABLE")
 _MIN_LINES_WITH_POPULAR = 200
 """From this length, difflib calls a line *popular* if it is over 1% of `after`. Such a line only extends a run."""
 
@@ -54,8 +55,7 @@ class _Matcher:
         self._after = list(after)
         counts = Counter(after)
         limit = len(after) // 100 + 1 if len(after) >= _MIN_LINES_WITH_POPULAR else len(after)
-        unmatchable = object()
-        self._searched = [line if counts[line] <= limit else unmatchable for line in after]
+        self._searched = [line if counts[line] <= limit else _UNMATCHABLE for line in after]
         self._positions = defaultdict[Hashable, list[int]](list)
         for position, line in enumerate(self._searched):
             self._positions[line].append(position)
