@@ -70,6 +70,14 @@ class Unblocked(Struct):
     stops: bool = False
     """Whether no more units may start, because one awaits approval under --fail-fast."""
 
+    def revisit_after_push(self, name: str) -> None:
+        """Have the scheduler call `advance` for a unit after the run's next push, with nothing to evaluate first."""
+        self.deferred[name] = _evaluate_nothing
+
+
+def _evaluate_nothing() -> None:
+    pass
+
 
 class Ended(Struct, frozen=True):
     """The outcome and duration of an execution, teardown or inspection."""

@@ -1,7 +1,10 @@
 """Map each unit of one environment to its producers there, so that no producer is torn down before its consumers.
 
-The result looks like `{"app": {"db"}, "db": set()}`. A leaving unit's producers come from the state, because the
-source no longer declares it. For a unit that remains, its declaration takes precedence.
+If `app` reads `db`, the result is `{"app": {"db"}, "db": set()}`. Suppose that a commit removes `db`, and also the
+reference to it in `app`. Until `app` has run again, its deployed version still uses `db`, as nyl's state records. So
+the producers come from the state, unless the caller passes newer ones for a unit that is up to date.
+
+The *ledger* is the run's working copy of nyl's state. A *uid* identifies a unit even after a rename or a move.
 """
 
 from collections.abc import Callable, Mapping, Set
@@ -20,7 +23,7 @@ WithUid = Callable[[Producer], Producer]
 def current_producers(
     ledger: Ledger, declared: ProducersByUnit, leaving: Set[str], with_uid: WithUid | None = None
 ) -> ProducersByUnit:
-    """Return each unit's producers from `declared`, or from the ledger if it is `leaving` or not in `declared`."""
+    """Return each unit's producers. `declared` has the up-to-date units, whose producers replace the recorded ones."""
     producers = dict(ledger_producers(ledger, with_uid))
     # A leaving unit is not deployed again, so it keeps using the producers that it recorded.
     remaining = producers.keys() - leaving
@@ -57,8 +60,10 @@ def recorded_producers(
     for name, document in desired.items():
         listed = producers_of(document, observed.get(name))
         found = {local_name(producer, document.unit.environment) for producer in listed}
-        # A location is a Terragrunt directory, or a resource such as a Terraform state.
+        # `app` may also use `db` without listing it, by reading its Terragrunt directory or its Terraform state.
         if read := locations_read_by(document, observed.get(name)):
-            found |= {other for other in desired if read & locations_provided_by(desired[other], observed.get(other))}
-        producers[name] = frozenset(each for each in found if each and each != name and each in desired)
+            for other, other_document in desired.items():
+                if read & locations_provided_by(other_document, observed.get(other)):
+                    found.add(other)
+        producers[name] = frozenset((desired.keys() & found) - {name})
     return producers

@@ -7,8 +7,9 @@ Suppose that `db` leaves `dev`. It must not be torn down while `prod/app` uses i
 3. In the source, `app` has a Terragrunt `dependency` on the directory of `db`. nyl derives a dependency from that block
    only while `db` is declared, so once `db` is removed, only the directory connects the two units.
 
-`db` may have been renamed, or moved to another environment, since `app` was deployed. A *lookup* (`RecordedNames`)
-wraps one environment's `state`, and finds a producer's present name from its uid (a permanent ID) or a former name.
+`db` may have been renamed, or moved to another environment, since `app` was deployed. Each environment therefore has
+a *lookup*, a `RecordedNames`. It has that environment's `state`, and finds a producer's present name there from a
+former name or from its *uid*, an ID that survives renames and moves.
 """
 
 from collections.abc import Iterator, Mapping, Sequence, Set
@@ -157,6 +158,7 @@ class OtherEnvironments:
                     yield f"{environment}/{unit}"
 
     def _consumers_in(self, state: StateSnapshot, unit: str) -> tuple[str, ...]:
+        """Return the consumers of cases 1 and 2 in another environment's `state`."""
         lookup = self._lookups.get(self.environment)
         return recorded_consumers(state, self.environment, unit, lookup, self.with_uid)
 
@@ -177,8 +179,8 @@ class OtherEnvironments:
         directory = readers.resolved_directory(desired, workspace, commit)
         for environment in environments:
             for consumer in directory_dependencies.readers(environment, directory):
-                # If `db` is still declared, nyl has derived an ordinary dependency on it, so skip `app`. That
-                # dependency stops a teardown only once `app` is deployed, which is case 1.
+                # Skip `app` if `db` is still declared, as in `nyl teardown --unit db`. nyl has then derived an ordinary
+                # dependency, which case 1 finds once `app` is deployed.
                 derived_producers = consumer.derived
                 if UnitAddress(unit, self.environment) not in derived_producers:
                     yield Consumer(consumer.name, environment.name, directory=directory)
@@ -228,7 +230,8 @@ def recorded_consumers(
     for desired, observed in _recorded_and_started_units(state):
         commits = _deployed_commits(desired, observed)
         depends_on_unit = any(is_the_unit(producer, commits) for producer in producers_of(desired, observed))
-        if depends_on_unit or unit_locations & readers.locations_read_by(desired, observed):
+        reads_location = bool(unit_locations & readers.locations_read_by(desired, observed))
+        if depends_on_unit or reads_location:
             found.add(desired.unit.name)
     return tuple(sorted(found))
 
@@ -251,7 +254,7 @@ def _recorded_and_started_units(state: StateSnapshot) -> Iterator[tuple[DesiredU
 
 
 def _deployed_commits(desired: DesiredUnit, observed: ObservedUnit | None) -> set[str]:
-    """Return the commits that a consumer was deployed from. A lookup needs them if a producer's name was reused."""
+    """Return the commits that a consumer was deployed from. If two units were named `db`, they show which it meant."""
     return {version.source_commit for version in readers.deployed_versions(desired, observed)}
 
 
@@ -278,8 +281,9 @@ def _read_all_states(states: States, environments: Mapping[str, Environment], *,
         # Another environment may have deployed a consumer since the last fetch.
         states.invalidate()
     states.batch_all()  # Makes the next read fetch all environments of its repository together.
-    # A preview can outlast its template. Look for such previews only if their repository is fetched anyway.
-    should_read_previews = has_templates or (not is_dry_run and _fetches_project_repository(non_previews))
+    # A preview can outlast its template. Without templates, look for previews only if that needs no additional fetch.
+    are_previews_fetched = not is_dry_run and _fetches_project_repository(non_previews)
+    should_read_previews = has_templates or are_previews_fetched
     previews = states.readable_previews() if should_read_previews else ()
     results = states.read_all(non_previews)  # Each result is an error or `(store, snapshot)`.
     snapshots = {name: result if isinstance(result, NylError) else result[1] for name, result in results.items()}

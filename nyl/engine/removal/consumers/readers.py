@@ -1,10 +1,13 @@
 """Find the *readers* of a unit: the consumers whose files refer to its directory or its resources.
 
-Suppose that the `config_path` of a Terragrunt `dependency` in `app` refers to the directory of `db`, and that a commit
-removes `db`. The directory then belongs to no declared unit, so nyl adds `dependsOnDirectories: [infra/db]` to the spec
-of `app`. A resource, such as the state that a `terraform_remote_state` block reads, goes to `dependsOnResources`.
+Suppose that `app` has a Terragrunt `dependency` on `infra/db`, the directory of `db`. While `db` is declared, nyl turns
+that into an ordinary dependency. Once a commit removes `db`, the directory belongs to no declared unit, so nyl adds
+`dependsOnDirectories: [infra/db]` to the spec of `app` instead. A resource, such as the state that a
+`terraform_remote_state` block reads, goes to `dependsOnResources` in the same way.
 
-`db` is not torn down while it has a reader, whether the source declares that reader or the state records it.
+Either is a *location* of `db`, and `db` is not torn down while `app` reads it. `declared_readers` finds `app` in
+`prepared`, the environment as the source commit declares it. In nyl's state, `app` is a reader if `locations_read_by`
+it overlap with the `locations_provided_by` `db`.
 """
 
 from collections.abc import Iterable, Iterator
@@ -48,7 +51,10 @@ def _directory_readers(workspace: Workspace, prepared: PreparedEnvironment, desi
 
 
 def with_readers(recorded: Iterable[Consumer], declared: Iterable[Consumer]) -> tuple[Consumer, ...]:
-    """Merge the consumers in the state with the readers in the source commit, preferring the latter."""
+    """Merge the consumers in the state with the readers in the source commit.
+
+    If `app` is in both, keep the reader, which also says what `app` reads.
+    """
     by_address = {str(each): each for each in (*recorded, *declared)}
     return tuple(by_address.values())
 
@@ -76,6 +82,7 @@ def deployed_versions(desired: DesiredUnit, observed: ObservedUnit | None) -> tu
 
 
 def _claimed_resources(desired: DesiredUnit, observed: ObservedUnit | None) -> set[str]:
+    """Return the resources that a unit claims in its desired document or in its observed one."""
     confirmed = observed.claims if observed else None
     return {*(desired.claims or ()), *(confirmed or ())}
 

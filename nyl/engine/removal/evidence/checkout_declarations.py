@@ -1,7 +1,13 @@
 """Read what the checkout (HEAD) declares about the units that an older source commit lacks.
 
-Suppose that prod is rolled back to `a1`, the `source` commit. `db` was added later, so it leaves prod. HEAD still
-enables `db`, which shows that it was not removed. HEAD may also give it Retain, which must protect it.
+Suppose that prod is rolled back to commit A, and that `db` was added after A. `db` then leaves prod, although no one
+has removed it. HEAD can show two things that A cannot:
+
+* HEAD still enables `db`, so `db` is missing only because of the rollback.
+* HEAD gives `db` Retain, which must stop its teardown.
+
+`source` is the source commit, here A, or None if the environment has none. `documents` are the leaving units' desired
+documents in nyl's state.
 """
 
 from collections.abc import Iterable, Iterator
@@ -18,7 +24,7 @@ from nyl.state.model.documents import DesiredUnit
 def enabled_in_checkout(
     workspace: Workspace, environment: Environment, source: str | None, documents: Iterable[DesiredUnit]
 ) -> frozenset[str]:
-    """Return the leaving units that HEAD enables, if the source commit does not contain HEAD."""
+    """Return the leaving units that HEAD enables. There are none if HEAD is `source` or one of its ancestors."""
     head = workspace.head
     if head is None or source is None:
         return frozenset()
@@ -37,7 +43,7 @@ def enabled_in_checkout(
 def retained_in_checkout(
     workspace: Workspace, environment: Environment, source: str | None, documents: Iterable[DesiredUnit]
 ) -> Iterator[str]:
-    """Yield the units whose newest declaration up to HEAD has a Retain that `source` never had."""
+    """Yield the units whose last declaration in the history of HEAD has a Retain that `source` never had."""
     head = workspace.head
     if head is None or head == source:
         return
@@ -47,7 +53,7 @@ def retained_in_checkout(
         for commit, declaration in lineage.newest.items():  # Each merged branch has its own newest declaration.
             if declaration.policy is not DeletionPolicy.RETAIN:
                 continue
-            # If `source` has inherited this Retain, its own history decides. It may have removed the Retain on purpose.
+            # If `source` once had this Retain and no longer does, someone removed it on purpose, so it does not count.
             if source is None or not history.has_inherited_retain(document.unit, commit, source):
                 yield document.unit.name
                 break

@@ -1,8 +1,15 @@
-"""Find the declared Commands, or *scripts*, that may have taken over the resources of a leaving script.
+"""Find a leaving script's *twins* in the source commit: the declared scripts that may have taken over its resources.
 
-Suppose that a commit replaces `db` with `database`, and both have `teardown: dropdb shop`. Tearing down `db` would drop
-the database that `database` now uses, so `database` is its *twin*. Any script that shares a claim with `db` is also a
-twin. An equal teardown can be a coincidence, so it counts only if the script or its teardown is new since the last run.
+A *script* is a Command. Suppose that a commit replaces `db` with `database`, and both have `teardown: dropdb shop`.
+Tearing down `db` would drop the database that `database` now uses. `database` is a twin of `db` in three cases:
+
+1. They share a claim.
+2. They have the same teardown, and `database` is new since the last run.
+3. They have the same teardown, and `database` had another one in the last run.
+
+An equal teardown that both have had all along does not count, because it can be a coincidence, such as `./down.sh`.
+
+The *ledger* is the run's working copy of nyl's state. A *dead run* was killed before it could record its results.
 """
 
 import posixpath
@@ -33,21 +40,22 @@ class DeclaredTwins:
         self._declared_units = cache(self._render)
         self._has_commit = cache(SourceRemote(workspace).has_commit)
         self.scripts_in = cache(self._scripts)
+        """Returns an environment's declared scripts, by name."""
 
     def find(self, leaving: DesiredUnit) -> Iterator[SimilarUnit]:
-        """Yield a leaving script's twins, first in its own environment. `SimilarUnit` is the type for similar units."""
+        """Yield a leaving script's twins, first those in its own environment."""
         for environment in (self._environment, *self._other_environments()):
             other_environment = None if environment == self._environment else environment
             for unit in self.scripts_in(environment).values():
-                if not self._shares_claim_or_teardown(leaving, UnitAddress(unit.name, environment), unit.spec):
-                    continue
-                shares_claim = have_claims(leaving.spec, unit.spec)  # After the check above, their claims must overlap.
-                if (
-                    shares_claim
-                    or self._is_new(unit, environment, leaving)
-                    or self._has_copied_teardown(unit, environment, leaving)
-                ):
+                if self._is_twin(unit, environment, leaving):
                     yield SimilarUnit(unit, shares_resources=True, environment=other_environment)
+
+    def _is_twin(self, unit: RenderedUnit, environment: str, leaving: DesiredUnit) -> bool:
+        if not self._shares_claim_or_teardown(leaving, UnitAddress(unit.name, environment), unit.spec):
+            return False
+        if have_claims(leaving.spec, unit.spec):  # Both have claims, so the check above found a shared one.
+            return True
+        return self._is_new(unit, environment, leaving) or self._has_copied_teardown(unit, environment, leaving)
 
     def _other_environments(self) -> list[str]:
         """Return the other environments to which a script may have been added since the last run."""
@@ -70,20 +78,19 @@ class DeclaredTwins:
         last_run = self._ledger.snapshot.environment_record
         commits = self._last_run_commits()
         if last_run is not None and environment == self._environment:
-            # The state lists the units that the last run selected (`ownership`). Use that list in place of its commit.
+            # The state lists the units that the last run declared (`ownership`). Use that list in place of its commit.
             if names.isdisjoint(last_run.ownership):
                 return True
             commits = [commit for commit in commits if commit != last_run.source_commit]
-            # If the last run neither selected `db` nor recorded its deletion, a hold or --unit made that run skip `db`.
-            # `database` may have been new in that run, and older nyl releases did not record it as a twin. So also
-            # check the commit that `db` was deployed from.
+            # Suppose that the last run already lacked `db`, but did not start deleting it because of a hold or --unit.
+            # `database` may have been new in that run, so also compare with the commit that `db` was deployed from.
             if leaving.unit.name not in last_run.ownership and leaving.deletion is None:
                 commits.append(leaving.source_commit)
         # If a commit is unavailable, as after a force push, assume that it lacked the unit.
-        return any(
-            not self._has_commit(commit) or names.isdisjoint(self._declared_units(commit, environment))
-            for commit in commits
-        )
+        for commit in commits:
+            if not self._has_commit(commit) or names.isdisjoint(self._declared_units(commit, environment)):
+                return True
+        return False
 
     def _has_copied_teardown(self, unit: RenderedUnit, environment: str, leaving: DesiredUnit) -> bool:
         """Return whether a unit whose teardown matches that of `leaving` had a different one in the last run."""
@@ -121,6 +128,7 @@ class DeclaredTwins:
         return {name: unit for name, unit in units.items() if traits_of(unit).tears_down_last_success}
 
     def _render(self, commit: str, name: str) -> Mapping[str, RenderedUnit]:
+        """Return the valid units that a commit declares for the environment `name`."""
         project = self._workspace.partial_project_at(commit)
         environment = project.environments.get(name)
         if environment is None:

@@ -1,8 +1,15 @@
-"""Read whether Terragrunt excludes a unit's teardown in the current source commit.
+"""Check whether a Terragrunt *exclusion*, such as an `exclude` block, forbids a unit's teardown.
 
-The deployed commit cannot tell: a freeze holds the unit, and so is never deployed. It decides only if the directory is
-gone, or if a removed unit had a pinned source. A rollback applies the older commit's files even to a frozen unit, but
-does not tear down one that the checked-out commit excludes.
+Suppose that `db` was deployed from commit A, and that commit B adds an `exclude` block to its `terragrunt.hcl`. The
+block stops nyl from deploying `db`, so nyl's state still has A. A teardown would use the files of A, and miss the
+block. `current_directories` therefore reads the directory of `db` in current commits such as B:
+
+    The commit                                      Result
+    excludes `db` from `destroy`                    an error
+    has an exclusion that nyl cannot evaluate       the directory with a checkout, for Terragrunt to evaluate
+    has no exclusion                                the directory without a checkout
+    no longer has the directory                     nothing, unless the commit still lists it as excluded
+    no longer declares `db`, which had a revision   nothing, because the files of that revision cannot have changed
 """
 
 import posixpath
@@ -41,7 +48,10 @@ def current_directories(
 def _directory_at(
     workspace: Workspace, environment: Environment, commit: str, document: DesiredUnit
 ) -> CurrentDirectory | None:
+    """Return a unit's directory in one commit, or None for "nothing" in the table above."""
     name = document.unit.name
+
+    # Find the unit's `spec.source`: in its declaration if the commit has one, and otherwise in nyl's state.
     project = workspace.partial_project_at(commit)
     rendering = project.render_adding(project.environments.get(environment.name, environment), Problems())
     declared = rendering.units.get(name)
@@ -49,10 +59,10 @@ def _directory_at(
         source = source_field(SOURCE, declared.spec["source"])
     else:
         source = source_field(SOURCE, document.resolved_spec["source"])
-        # No current declaration names a revision, so the deployed one decides.
         if source.revision is not None:
             return None
 
+    # Open the files that the source names. They may be in another repository, or in a submodule.
     url = repository_url(source, project.repositories, None)
     sources = UnitSources(workspace, environment, Source(commit), project.repositories)
     content = sources.content(url, source)
@@ -60,19 +70,17 @@ def _directory_at(
     reader = InputReader(workspace.cache, {workspace.repository: workspace.objects, content.repository: objects})
     tree = reader.tree(content)
     path = content.rooted(source.path)
-    submodule = submodule_of(tree, tree.resolve(path).path or path)
-    if submodule:
+    if submodule := submodule_of(tree, tree.resolve(path).path or path):
         tree = with_submodules(workspace, content, tree, {submodule})
 
     directory = tree.resolve(path).path
     if directory is None or not any(tree.is_file(posixpath.join(directory, file)) for file in UNIT_FILES):
         # The commit has deleted the unit's files, but may still list its directory as excluded.
-        listed = listed_exclusion(tree, path)
-        if listed:
+        if listed := listed_exclusion(tree, path):
             raise _excluded_error(environment, name, listed)
         return None
 
-    # A new block may read a variable that the recorded spec does not pass to Terragrunt.
+    # The block may call `get_env` for a variable that the deployed spec lacks, so fall back on nyl's own variables.
     variable = RootVariables(document.resolved_spec, ()).environment
     config = TerragruntConfig(tree, directory, lambda key, default: variable(key, workspace.environ.get(key, default)))
     exclusion = find_exclusion(config, "destroy")
@@ -80,6 +88,7 @@ def _directory_at(
         return CurrentDirectory(source.path, None)
     if exclusion.is_certain:
         raise _excluded_error(environment, name, exclusion)
+
     # Only Terragrunt can evaluate this exclusion, so the teardown gets a checkout of the directory.
     unit = as_checked(document, workspace.kinds.driver(document.unit.api_version, document.unit.kind), workspace)
     contents = UnitCommits(unit, Inputs((source,)), {MAIN: workspace.content(commit), SOURCE: content}, {})

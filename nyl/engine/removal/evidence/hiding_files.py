@@ -1,16 +1,23 @@
-"""Find the unreadable files that may hide a unit which seems to be deleted, deselected or disabled.
+"""Find the files that nyl cannot read, and that may still declare a unit which seems to be removed.
 
     The declaring commit   has `db` in `db.yaml`
     The removing commit    deletes `db.yaml`, and adds an encrypted `units.yaml`
     The current commit     is the one whose files are searched
 
 nyl no longer finds `db`, but must not tear it down, because `units.yaml` may declare it. `find` yields such files. It
-also yields the files that may hide a *group*, an EnvironmentGroup that selects or enables the unit.
+also yields the files that may hide a *group*, an EnvironmentGroup without which `db` is not selected or not enabled.
+There are three kinds of unreadable files:
 
-nyl does not load a file that is *skipped* as invalid, *encoded* by encryption or a Git filter, or behind a *link* (a
-symlink or submodule). Most projects have unrelated secrets, so only some encoded files are *suspects* since an earlier
-commit: those that are new, or have grown by enough to contain a declaration. If the checkout has a changed file in
-decoded form, nyl still does not load that file, but treats it as a suspect only if it mentions `db`.
+    skipped   is invalid
+    encoded   is encrypted, or stored by a Git filter
+    link      is a symlink or a submodule
+
+Most projects have encrypted secrets that declare no unit. An encoded file is therefore a *suspect* only if, since an
+earlier commit, it was added or has grown by enough to contain a declaration. If the checkout has the file in decoded
+form, it is a suspect only if its text mentions `db`.
+
+A `Lineage` is the result of searching the history for `db`. `newest` has its last declaration on each merged branch, by
+declaring commit, and `removals` has the pairs of a declaring and a removing commit.
 """
 
 import posixpath
@@ -30,7 +37,10 @@ _GROUP = "EnvironmentGroup"
 
 
 class UnreadableFiles:
-    """Searches the files of `commit`. `deployed` is the commit of the environment's last reconcile."""
+    """Searches the files of `commit`, the current commit.
+
+    `deployed` is the commit of the environment's last reconcile, if it had one. `files_at` lists a commit's files.
+    """
 
     def __init__(
         self,
@@ -51,7 +61,7 @@ class UnreadableFiles:
 
     def find(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
         """Yield the unreadable files that may explain why a unit seems to be deleted, deselected or disabled."""
-        declaration = lineage.newest.get(self._commit)  # `newest` has the last declaration of each branch, by commit.
+        declaration = lineage.newest.get(self._commit)
         if declaration is None:  # The commit seems to have deleted the unit.
             yield from self._unreadable_declarations(document, lineage)
             yield from self._files_hiding_groups(document)

@@ -1,7 +1,7 @@
-"""Decide what a reconcile does with the *leaving* units: those that are in nyl's state, but not in the source commit.
+"""Check in Git's history whether the units that the source commit lacks were removed on purpose.
 
-Suppose that `db` is leaving. The commit's author may not want a teardown, so before the run deletes anything,
-`check_removals` searches Git's history, and returns the edits to the desired document of `db`:
+Suppose that `db` is *leaving*: it is in nyl's state, but not in the source commit. The commit's author may not want a
+teardown, so before the run deletes anything, `check_removals` returns edits to the desired document of `db`:
 
 | Case | Result |
 | --- | --- |
@@ -13,11 +13,12 @@ Suppose that `db` is leaving. The commit's author may not want a teardown, so be
 | The source commit is a hotfix that branched off before `db` was added | `db` is spared |
 | Otherwise | `db` gets the policy of its last declaration |
 
-A spared unit becomes a tombstone, but its deletion policy does not change. The tombstone remembers the *declaring
-commit*, which is the last deployed commit known to declare the unit. Later runs compare their source commit with it.
+A spared unit becomes a tombstone, but keeps its deletion policy. The tombstone remembers the *declaring commit*, the
+last deployed commit that declared the unit. If a later run finds that a commit since then has removed `db` on purpose,
+`db` leaves after all.
 
-The *ledger* is the run's copy of nyl's state, and `prepared` is the environment as the source commit declares it. The
-*checkout* is the commit in which nyl was started. In a rollback, it is newer than the source commit.
+The *ledger* is the run's working copy of nyl's state, and `prepared` is the environment as the source commit declares
+it. The *checkout* is the commit in which nyl was started. In a rollback, it is newer than the source commit.
 """
 
 from collections.abc import Collection, Mapping
@@ -70,22 +71,25 @@ def check_removals(
     drivers = RecordedDrivers(workspace.recorded_driver)
     policies = _last_declared_policies(workspace, prepared, ledger, leaving.values())
     leaving = {name: drivers.with_policy(document, policies[name]) for name, document in leaving.items()}
-    edited = {}
+    # An earlier run may have spared a unit. It is in `leaving` only if a commit has since removed it on purpose, so it
+    # must not be spared a second time.
+    candidates = [name for name in leaving if not is_tombstone(stored[name])]
+    spared = []
+    if forks is not None:
+        sparing = _Sparing(prepared.source.commit, ledger, forks, drivers, leaving)
+        spared = [name for name in candidates if sparing.should_spare(leaving[name])]
+
+    updated = dict(leaving)
     warnings = []
-    for name, document in leaving.items():
-        updated = document
-        # An earlier run may have spared the unit. It is checked again only once a commit has removed it on purpose,
-        # and must then not be spared a second time.
-        may_spare = not is_tombstone(stored[name])
-        if may_spare and forks is not None and _should_spare(prepared, ledger, forks, drivers, document, leaving):
-            declaring_commit = _declaring_commit(ledger, document)
-            updated = mark_retained(document, spared_since=declaring_commit)  # makes it a tombstone
-            # Warn only if the unit has a teardown, because otherwise the user has nothing to decide. If a unit of
-            # another kind takes its name, do not warn either, because nyl then releases the tombstone immediately.
-            if drivers.tears_down(document) and name not in prepared.kinds:
-                warnings.append(kept_warning(prepared.name, name, prepared.source.commit, declaring_commit))
-        if updated != stored[name]:
-            edited[name] = updated
+    for name in spared:
+        declaring_commit = _declaring_commit(ledger, leaving[name])
+        updated[name] = mark_retained(leaving[name], spared_since=declaring_commit)  # makes it a tombstone
+        # Warn only if the unit has a teardown, because otherwise the user has nothing to decide. If a unit of another
+        # kind takes its name, do not warn either, because nyl then releases the tombstone immediately.
+        if drivers.tears_down(leaving[name]) and name not in prepared.kinds:
+            warnings.append(kept_warning(prepared.name, name, prepared.source.commit, declaring_commit))
+
+    edited = {name: document for name, document in updated.items() if document != stored[name]}
     rolled_back = enabled_in_checkout(workspace, prepared.environment, _committed_source(prepared), leaving.values())
     return CheckedRemovals(Edits(edited), tuple(warnings), rolled_back)
 
@@ -122,59 +126,54 @@ def _last_declared_policies(
     return policies | dict.fromkeys(retained, DeletionPolicy.RETAIN)
 
 
-def _should_spare(
-    prepared: PreparedEnvironment,
-    ledger: Ledger,
-    forks: Forks,
-    drivers: RecordedDrivers,
-    document: DesiredUnit,
-    leaving: Mapping[str, DesiredUnit],
-) -> bool:
-    """Return whether a leaving unit is missing only because of a hotfix or a rollback, and must therefore stay."""
-    observed = ledger.observed_of(document.unit.name)
-    # A unit with Retain keeps its resources anyway, and a unit that never started has none.
-    if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN or not may_exist(document, observed):
-        return False
-    # If an earlier run of this commit marked the unit as deleting, keep that decision, which saves a fetch.
-    if document.deletion is not None and deployed_commit(ledger) == prepared.source.commit:
-        return False
-    is_forward_only_unit = _has_run_as_forward_only(ledger, drivers, document)
-    must_not_repeat = is_forward_only_unit or _has_lasting_result(ledger, drivers, document, leaving)
-    # A hotfix spares any unit that was added after it branched off. A rollback spares one only if it must not repeat.
-    return forks.keeps(document, _declaring_commit(ledger, document), must_not_repeat=must_not_repeat)
+class _Sparing(Struct, frozen=True):
+    """Decides which of the `leaving` units a run of `source_commit` spares."""
 
+    source_commit: str
+    ledger: Ledger
+    forks: Forks
+    drivers: RecordedDrivers
+    leaving: Mapping[str, DesiredUnit]
 
-def _has_run_as_forward_only(ledger: Ledger, drivers: RecordedDrivers, document: DesiredUnit) -> bool:
-    observed = ledger.observed_of(document.unit.name)
-    driver = drivers.driver_of(document.unit)
-    # `forward_only_commit` is None unless the unit has `forwardOnly` and has run. A leaving unit has no declared spec,
-    # so only its recorded one can set that field.
-    return forward_only_commit(spec={}, recorded=document, observed=observed, driver=driver) is not None
+    def should_spare(self, document: DesiredUnit) -> bool:
+        """Return whether a leaving unit is missing only because of a hotfix or a rollback, and must therefore stay."""
+        observed = self.ledger.observed_of(document.unit.name)
+        # A unit with Retain keeps its resources anyway, and a unit that never started has none.
+        if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN or not may_exist(document, observed):
+            return False
+        # If an earlier run of this commit started deleting the unit, keep that decision, which saves a fetch.
+        if document.deletion is not None and deployed_commit(self.ledger) == self.source_commit:
+            return False
+        must_not_repeat = self._has_run_as_forward_only(document) or self._has_lasting_result(document)
+        # A hotfix spares any unit that was added after it branched off. A rollback spares one that must not repeat.
+        return self.forks.keeps(document, _declaring_commit(self.ledger, document), must_not_repeat=must_not_repeat)
 
+    def _has_run_as_forward_only(self, document: DesiredUnit) -> bool:
+        observed = self.ledger.observed_of(document.unit.name)
+        driver = self.drivers.driver_of(document.unit)
+        # A leaving unit has no declared spec, so only its recorded one can set `forwardOnly`.
+        return forward_only_commit(spec={}, recorded=document, observed=observed, driver=driver) is not None
 
-def _has_lasting_result(
-    ledger: Ledger, drivers: RecordedDrivers, document: DesiredUnit, leaving: Mapping[str, DesiredUnit]
-) -> bool:
-    """Return whether a script may be a one-off whose work remains after its removal.
+    def _has_lasting_result(self, document: DesiredUnit) -> bool:
+        """Return whether a script may be a one-off whose work remains after its removal.
 
-    If nyl forgot its receipt, the script would run again once a later commit declares it. A second run is right only if
-    a teardown undoes the first: the script's own, or that of a leaving producer, such as the database that it filled.
-    """
-    name = document.unit.name
-    if not may_be_migration(traits_of(document.unit), document.spec) or ledger.receipt_of(name) is None:
-        return False
+        Suppose that `seed` has filled `db`. If nyl forgot its receipt, `seed` would run again once a later commit
+        declares it. That is right only if a teardown undoes the first run: that of `seed` itself, or that of `db`.
+        """
+        name = document.unit.name
+        if not may_be_migration(traits_of(document.unit), document.spec) or self.ledger.receipt_of(name) is None:
+            return False
+        script_and_producers = reachable(name, self._leaving_producers)
+        return not any(self._is_torn_down(self.leaving[each]) for each in script_and_producers)
 
-    def leaving_producers(consumer: str) -> list[str]:
-        producers = producers_of(leaving[consumer], ledger.observed_of(consumer))
-        own = (each.unit for each in producers if each.environment in (None, ledger.snapshot.environment))
-        return [unit for unit in own if unit in leaving]
+    def _leaving_producers(self, consumer: str) -> list[str]:
+        producers = producers_of(self.leaving[consumer], self.ledger.observed_of(consumer))
+        local = (each.unit for each in producers if each.environment in (None, self.ledger.snapshot.environment))
+        return [unit for unit in local if unit in self.leaving]
 
-    def is_torn_down(each: DesiredUnit) -> bool:
-        is_kept = policy_of(each.resolved_spec) is DeletionPolicy.RETAIN or is_forward_only(each.spec)
-        return drivers.tears_down(each) and not is_kept
-
-    script_and_producers = reachable(name, leaving_producers)
-    return not any(is_torn_down(leaving[each]) for each in script_and_producers)
+    def _is_torn_down(self, document: DesiredUnit) -> bool:
+        is_kept = policy_of(document.resolved_spec) is DeletionPolicy.RETAIN or is_forward_only(document.spec)
+        return self.drivers.tears_down(document) and not is_kept
 
 
 def _declaring_commit(ledger: Ledger, document: DesiredUnit) -> str:

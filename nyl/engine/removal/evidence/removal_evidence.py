@@ -4,7 +4,8 @@ Suppose that commit A gives `db` Retain, the next commit deletes `db`, and the e
 still has the policy Teardown, but the resources must be kept. `deletion_policies` therefore searches the history for
 the last *declaration* of `db`, which is its YAML in a commit. Each merged branch can have its own last declaration.
 
-The search returns a `Lineage`, whose `newest` maps commits to those declarations. Here it has only the one in A.
+The search returns a `Lineage`, whose `newest` maps commits to those declarations. Here it has only the one in A. A
+declaration's `policy` is None if the declaration is invalid, so that its policy is unknown.
 """
 
 from collections.abc import Iterable, Iterator
@@ -91,8 +92,8 @@ class RemovalEvidence:
 
         recorded_policy = policy_of(document.resolved_spec)
         newest_policies = {commit: declaration.policy for commit, declaration in lineage.newest.items()}
-        # If the unit has Retain on `feature` and Teardown on `main`, Retain wins. The exception is a Retain that `main`
-        # inherited from before the fork. `main` has then replaced that Retain on purpose, so Teardown supersedes it.
+        # If `db` has Retain on `feature` and Teardown on `main`, Retain wins. But if `db` already had Retain when the
+        # branches forked, `main` has removed it on purpose, so Teardown supersedes it.
         has_inherited_retain = partial(self._history.has_inherited_retain, unit)
         policy = decide_policy(
             newest=newest_policies,
@@ -150,6 +151,7 @@ class RemovalEvidence:
             yield commit, declaration
 
     def _recorded_next_to(self, document: DesiredUnit, name: str) -> bool:
+        """Return whether the commit that deployed a unit also declares a unit with this `name`."""
         commit = document.source_commit
         return self._history.has_commit(commit) and self._selects(commit, replace(document.unit, name=name))
 

@@ -1,13 +1,15 @@
-"""Find what protects a unit from `nyl teardown`.
+"""Find what protects a unit from `nyl teardown` in the source.
 
 Suppose that `main` has just given `db` Retain, and a person runs `nyl teardown --all` in an outdated checkout. `db`
 must survive, although neither nyl's state nor the checkout has the Retain. A teardown deploys no commit, so nyl reads
-the source commit that a reconcile would use, and any newer tip of that commit's branch. There are three protections:
+the source commit that a reconcile would use, and any newer tip of that commit's branch.
 
-* `nyl teardown --all` keeps the resources of a unit with Retain.
-* That command also skips a script whose *twin* stays, for example because the twin is held or has Retain. A twin is
-  another script with the same resources.
-* A Terragrunt *exclusion*, such as an `exclude` block, stops any teardown of its unit.
+* `find_protected_units` finds the units that --all must keep: those with Retain, and the scripts with a *twin*. A twin
+  is another script that has the same resources and stays, for example because it is held.
+* `commits_for_exclusions` finds the commits in which a Terragrunt *exclusion*, such as an `exclude` block, stops any
+  teardown of its unit.
+
+The *ledger* is the run's working copy of nyl's state. `override` is the commit from --source, if that was given.
 """
 
 from collections.abc import Collection, Mapping
@@ -59,8 +61,8 @@ def find_protected_units(
     drivers: RecordedDrivers,
     override: str | None = None,
 ) -> ProtectedUnits:
-    """Find what protects units from `nyl teardown --all`. `override` is --source. Raises as `deletion_policies`."""
-    # Skip the units without a teardown, and those whose policy is final, as when the teardown has started.
+    """Find what protects units from `nyl teardown --all`. Raises NylError if a unit's policy cannot be read."""
+    # A new Retain cannot protect a unit whose teardown has started, and one without a teardown needs no protection.
     documents = [each for each in ledger.documents.values() if can_change_policy(each) and drivers.tears_down(each)]
     if not documents:
         return ProtectedUnits(policies={}, twins={})
@@ -70,6 +72,8 @@ def find_protected_units(
     commits = _commits_for_teardown_all(remote, environment, ledger, source, override)
     policies_per_commit = [deletion_policies(workspace, environment, commit, documents, deployed) for commit in commits]
     retained = _retained_outside_source(workspace, environment, source.commit, documents)
+
+    # A Retain in any of those places wins.
     newest_policies = {}
     for document in documents:
         unit = document.unit
@@ -116,6 +120,8 @@ def _commits_for_teardown_all(
     if commits and follows_branch:
         commits += _newer_branch_tips(remote, environment, ledger, commits[0])
     deployed = deployed_commit(ledger)
+
+    # The commit of the last reconcile counts too, as it may be a hotfix with a Retain that the branch lacks.
     if not deployed or deployed == source.commit or not remote.has_commit(deployed):
         return commits
     # If a deployable commit descends from the deployed one, skip the deployed one, because its policies are outdated.
@@ -134,8 +140,7 @@ def commits_for_exclusions(workspace: Workspace, environment: Environment, ledge
     if head and head not in commits:
         commits.append(head)
     if commits and source.is_deployable:
-        # If the branch has newer tips, read only those, because their files are more recent. A promoted environment
-        # has no such tips, so HEAD is never replaced.
+        # If the branch has moved on, read only its newer tips, which may have added or lifted an exclusion.
         return _newer_branch_tips(remote, environment, ledger, commits[0]) or commits
     # The source commit is missing or not deployable, so the commit of the last reconcile counts too.
     return commits + _if_available(remote, deployed_commit(ledger))

@@ -1,14 +1,15 @@
-"""Find a leaving unit's *look-alike*: a new unit of the same kind that may be the same unit under another name.
+"""Find the declared unit that most resembles a leaving one, because it may be the same unit under another name.
 
 Suppose that a commit renames `db` to `database` without `movedFrom`. Tearing down `db` would destroy the resources of
-`database`. `find_similar_units` takes the first match from this table:
+`database`. A similar unit that appears to have the same resources is a *twin*, and stops the teardown. Any other only
+causes a warning. `find_similar_units` takes the first match from this table:
 
-| The declared unit | Does it stop the teardown (`shares_resources`)? |
+| The declared unit | Is it a twin (`shares_resources`)? |
 | --- | --- |
-| Is the *successor*: the match that an earlier run stored when it marked `db` as being deleted | Yes |
+| Was stored as the twin by an earlier run, in `deletion.successor` | Yes |
 | Has a `movedFrom` that matches no record, and the Git history is unavailable | Yes, as it may be `db` renamed twice |
 | Has an equal spec | Yes, unless the spec reads `NYL_UNIT` |
-| Differs in one field, and is not a script | No, so it only causes a warning |
+| Differs in one field, and is not a script | No |
 """
 
 from collections.abc import Iterable, Mapping, Sequence, Set
@@ -50,7 +51,10 @@ class SimilarUnit(Struct, frozen=True):
 def find_similar_units(
     units: Mapping[str, CheckedUnit], state: StateSnapshot, history: NamesInHistory | None
 ) -> dict[str, SimilarUnit]:
-    """Return the best match of each leaving unit that has one. `state` must already have the renames applied."""
+    """Map each leaving unit to its best match among the declared `units`, if it has one.
+
+    `state` must already have the renames from `movedFrom` applied. `history` looks up a unit's names in Git's history.
+    """
     leaving = []
     for name, document in state.desired.items():
         if name in units:
@@ -82,7 +86,7 @@ class _SimilarUnitSearch:
         self._new = units.keys() - succeeded  # A unit counts as new until it has a receipt.
         self._new_or_leaving = self._new | leaving
         record = state.environment_record
-        self._selected_at_last_run = set(record.ownership if record else ())
+        self._declared_at_last_run = set(record.ownership if record else ())
         self._by_present_or_former_name: dict[str, RenderedUnit] = {}
         for unit in units.values():
             for name in (unit.name, *unit.rendered.former_names):
@@ -92,9 +96,9 @@ class _SimilarUnitSearch:
     def best_match(self, name: str) -> SimilarUnit | None:
         """Return the declared unit that most probably replaces a leaving one."""
         leaving = self._state.desired[name]
-        successor = self._stored_twin(leaving)
-        if successor is not None:
-            return SimilarUnit(successor, shares_resources=True)
+        twin = self._stored_twin(leaving)
+        if twin is not None:
+            return SimilarUnit(twin, shares_resources=True)
         candidates = self._candidates(name, leaving)
         if not candidates:
             return None
@@ -104,21 +108,21 @@ class _SimilarUnitSearch:
         return self._most_similar(leaving, candidates)
 
     def _stored_twin(self, leaving: DesiredUnit) -> RenderedUnit | None:
-        """Return the recorded successor while it is declared. It may have run since, and then no longer looks new."""
+        """Return the twin from an earlier run while it is declared. It may have run since, and no longer look new."""
         name = _stored_twin_name(leaving, self._units)
         if name is None:
             return None
-        successor = self._by_present_or_former_name.get(name)
-        if successor is None or is_separate(leaving, successor):
+        twin = self._by_present_or_former_name.get(name)
+        if twin is None or is_separate(leaving, twin):
             return None
-        return successor
+        return twin
 
     def _candidates(self, name: str, leaving: DesiredUnit) -> list[RenderedUnit]:
         """Return the declared units of the same kind that may replace a leaving one. Normally, only new units do."""
         names: Set[str] = self._new
-        # Suppose that an earlier run deployed `database` and no longer selected `db`. If `db` was held or that run had
-        # --unit, the run did not mark `db` or store its successor. `database` is no longer new, so try all units.
-        left_earlier_unmarked = leaving.deletion is None and name not in self._selected_at_last_run
+        # Suppose that an earlier run deployed `database` and no longer declared `db`. If `db` was held or that run had
+        # --unit, the run did not start deleting `db` or store its twin. `database` is no longer new, so try all.
+        left_earlier_unmarked = leaving.deletion is None and name not in self._declared_at_last_run
         if left_earlier_unmarked:
             names = self._units.keys()
         kind = (leaving.unit.api_version, leaving.unit.kind)
@@ -165,7 +169,7 @@ class _SimilarUnitSearch:
 
 
 def _stored_twin_name(leaving: DesiredUnit, units: Mapping[str, CheckedUnit]) -> str | None:
-    """Return the successor that an earlier run found, or else a former name that is declared again."""
+    """Return the twin that an earlier run stored, or else a former name of the unit that is declared again."""
     if leaving.deletion and leaving.deletion.successor:
         return leaving.deletion.successor
     # Suppose that `db` has `movedFrom: old`, and a revert declares `old` again. Earlier nyl versions recorded `old` as
@@ -199,7 +203,7 @@ def _without_producer_names(value: Any, names: Set[str]) -> Any:
 def _compare(before: Data, after: Data, rendered: RenderedUnit) -> SimilarUnit | None:
     """Return a unit as a look-alike if its spec, `after`, equals that of a leaving unit or differs in one field."""
     if before == after:
-        # Equal commands that read the unit's name work on separate resources.
+        # With `createdb $NYL_UNIT`, two equal specs create separate databases.
         reads_name = "NYL_UNIT" in str(before)
         return SimilarUnit(rendered, shares_resources=not reads_name)
     # A single differing field can make a script do something else entirely, so similar scripts do not count.

@@ -1,4 +1,4 @@
-"""Find a leaving script's *twin*: another script (a Command) whose resources its teardown would delete.
+"""Find a leaving script's *twin*: another script whose resources its teardown would delete. A script is a Command.
 
 Suppose that a commit renames the script `db` to `database` without `movedFrom`. The teardown of `db` would drop the
 database of both, so it must not start. `TwinSearch.twins` looks for `database` in this order:
@@ -10,8 +10,8 @@ database of both, so it must not start. `TwinSearch.twins` looks for `database` 
 Unrelated scripts can have equal teardowns, which is why case 3 accepts only a new one. In the next run, that teardown
 is no longer new. The run therefore stores the twin, and case 1 finds it from then on.
 
-A *look-alike* is a unit of any kind that resembles a leaving one. A twin is a `SimilarUnit` with
-`shares_resources=True`.
+A twin is returned as a `SimilarUnit` with `shares_resources=True`. The *ledger* is the run's working copy of nyl's
+state.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Set
@@ -43,7 +43,7 @@ class FoundTwins(Struct, frozen=True):
     """The units that an environment's leaving units resemble."""
 
     similar_units: Mapping[str, SimilarUnit]
-    """For a leaving unit, its twin, or else any other look-alike."""
+    """Leaving unit -> its twin, or else a new unit of any kind with nearly the same spec."""
     edits: Edits
     """Store the twins in the desired documents, for later runs."""
 
@@ -51,13 +51,14 @@ class FoundTwins(Struct, frozen=True):
 def find_twins(
     workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger, history: NamesInHistory | None = None
 ) -> FoundTwins:
-    """Find the twins and other look-alikes of the units that `prepared` no longer declares."""
+    """Find the twin, or else a similar unit, of each unit that the source commit (`prepared`) no longer declares."""
     recorded = ledger.documents
     declared_kinds = prepared.kinds
-    # A recorded unit leaves if it is no longer declared, or is declared with another kind.
-    leaving = [
-        name for name, each in recorded.items() if declared_kinds.get(name) != (each.unit.api_version, each.unit.kind)
-    ]
+    leaving = []
+    for name, document in recorded.items():
+        # A unit that is declared with another kind leaves too.
+        if declared_kinds.get(name) != (document.unit.api_version, document.unit.kind):
+            leaving.append(name)
     search = TwinSearch(workspace, ledger, RecordedDrivers(workspace.recorded_driver), prepared.source.commit)
     twins = {}
     for script in search.scripts(leaving):
@@ -104,7 +105,7 @@ class TwinSearch:
         for name in sorted(names):
             observed = self._ledger.observed_of(name)
             document = for_teardown(self._recorded[name], observed)
-            if not traits_of(document.unit).tears_down_last_success:
+            if not _is_script(document):
                 continue
             # Skip a script that is undeployed or permanently retained, or whose teardown was requested or has started.
             if not can_change_policy(document):
@@ -137,7 +138,7 @@ class TwinSearch:
         """Yield the twin that an earlier run recorded, under its current name."""
         address = leaving.twin  # `database`, or `prod/database` in another environment
         if not address and leaving.deletion is not None:
-            address = leaving.deletion.successor  # The deletion mark records any look-alike with shared resources.
+            address = leaving.deletion.successor  # where a twin of any kind is stored once the deletion has begun
         if address is None:
             return
         environment, _, name = address.rpartition("/")
@@ -164,7 +165,7 @@ class TwinSearch:
     def _recorded_scripts_by_digest(self) -> Mapping[str | None, list[str]]:
         found: dict[str | None, list[str]] = {}
         for name, document in self._recorded.items():
-            if not traits_of(document.unit).tears_down_last_success:
+            if not _is_script(document):
                 continue
             observed = self._ledger.observed_of(name)
             digest = teardown_digest(for_teardown(document, observed), observed)
@@ -181,7 +182,7 @@ class TwinSearch:
     def _protects_producers(self, document: DesiredUnit) -> bool:
         if self._ledger.is_held(document.unit.name):
             return True
-        if policy_of(self._drivers.with_policy(document).resolved_spec) is DeletionPolicy.RETAIN:
+        if policy_of(self._drivers.with_newest_policy(document).resolved_spec) is DeletionPolicy.RETAIN:
             return True
         # A tombstone without Retain protects its producers only if the unit has a teardown. Without a teardown, the
         # tombstone keeps only the unit's receipt, and has no resources that need the producers.
@@ -194,7 +195,8 @@ class TwinSearch:
         if declared is not None:
             yield SimilarUnit(declared, shares_resources=True)
             return
-        # Rebuilding an undeclared candidate from the state needs its driver. Without a uid, it has no resources.
+        # The candidate is not declared, so it must be rebuilt from the state with its driver. If it has no uid, it is
+        # not deployed and has no resources.
         driver = self._workspace.recorded_driver(candidate.unit)
         if driver is None or not candidate.unit.uid:
             return
@@ -209,3 +211,7 @@ class TwinSearch:
     def _keeps_resources(self, document: DesiredUnit) -> bool:
         """Return whether a unit would be retained or released instead of torn down."""
         return self._drivers.leaving_effect(document) is not LeavingEffect.TEARDOWN
+
+
+def _is_script(document: DesiredUnit) -> bool:
+    return traits_of(document.unit).tears_down_last_success

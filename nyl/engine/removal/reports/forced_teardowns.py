@@ -1,4 +1,12 @@
-"""Warn that `nyl teardown --unit db` destroys `db` although it has Retain, or a declared unit still uses it."""
+"""Warn when `nyl teardown --unit` destroys a unit that a reconcile would have kept.
+
+Suppose that `db` has Retain, and that `app` uses it. Either would stop a reconcile from tearing `db` down, but a person
+who names the unit overrides both. The warning says so:
+
+    `nyl teardown` destroys unit db of dev, although it is still used by app and has `deletionPolicy: Retain`
+
+The *ledger* is the run's working copy of nyl's state.
+"""
 
 from collections.abc import Iterable, Iterator, Sequence, Set
 
@@ -25,7 +33,8 @@ def request_warnings(ledger: Ledger, named: Set[str]) -> Iterator[Diagnostic]:
         if document is None or document.unit.uid is None or is_in_progress(document):
             continue
         objections = []
-        # If `db` is created again afterwards, its consumers do not stop the teardown: they wait for the new `db`.
+        # A declared `db` is created again afterwards, so `app` does not stop the teardown and gets this warning. If
+        # `db` is no longer declared, `app` does stop it, which needs no warning here.
         if may_be_recreated(document, declared):
             remaining_consumers = sorted((consumers[name] & declared.keys()) - named)
             if remaining_consumers:
@@ -53,13 +62,16 @@ def _forced_teardown_warning(
 
 def _how_to_recreate(document: DesiredUnit, *, is_declared: bool) -> str:
     environment = document.unit.environment
-    steps: list[object] = [] if is_declared else ["declare it and "]
-    steps.append("run ")
-    if document.deletion is not None and document.deletion.hold:
-        steps += [command("resume", environment, unit=document.unit.name), " and "]
-    return Sentence("to create it again afterwards, without its data, ", *steps, command("reconcile", environment))
+    parts: list[object] = ["to create it again afterwards, without its data, "]
+    if not is_declared:
+        parts.append("declare it and ")
+    parts.append("run ")
+    is_held_afterwards = document.deletion is not None and document.deletion.hold
+    if is_held_afterwards:
+        parts += [command("resume", environment, unit=document.unit.name), " and "]
+    return Sentence(*parts, command("reconcile", environment))
 
 
 def without_rejected(warnings: Iterable[Diagnostic], rejected: Set[str]) -> list[Diagnostic]:
-    """Omit the `request_warnings` of the teardowns that cannot start, or that a policy denied."""
+    """Return `warnings` without those that `request_warnings` gave for the `rejected` units, which stay."""
     return [each for each in warnings if each.code is not Code.TEARDOWN_FORCED or each.unit not in rejected]

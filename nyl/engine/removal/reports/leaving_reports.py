@@ -1,8 +1,14 @@
 """List the units that leave an environment, and warn about them.
 
-Suppose that a commit deletes the declaration of `db`. A run reads the state, imports the results of dead runs, and then
-*marks* `db` for deletion in its desired document. `recorded_before` returns the documents from just before that step.
-`find_leaving` picks `db` from them, and `leaving_warning` reports "prod no longer includes 1 unit".
+Suppose that a commit deletes the declaration of `db`. The run *marks* `db`, by recording in its desired document that
+it is being deleted, and may then tear it down. The report must still list `db`, which takes three steps:
+
+1. `recorded_before` returns the desired documents from just before the mark.
+2. `find_leaving` picks `db` from them.
+3. `leaving_warning` reports "prod no longer includes 1 unit".
+
+The *ledger* is the run's working copy of nyl's state. A *dead run* is an earlier one that was killed, and whose results
+this run has recovered. A `Phrase` has one wording for JSON and another for people.
 """
 
 from collections.abc import Callable, Mapping, Set
@@ -19,7 +25,7 @@ from nyl.state.model.documents import DesiredUnit, LifecycleState
 
 
 def recorded_before(ledger: Ledger, marks: Marks) -> Mapping[str, DesiredUnit]:
-    """Return the desired documents after the import of dead runs, but before `marks`."""
+    """Return the desired documents with the results of dead runs, but without this run's `marks`."""
     documents = dict(ledger.snapshot.desired)
     changed_by_dead_runs = ledger.takeover.touched
     newly_leaving = marks.having(LifecycleChange.LEFT)
@@ -36,15 +42,19 @@ def recorded_before(ledger: Ledger, marks: Marks) -> Mapping[str, DesiredUnit]:
 
 def find_leaving(
     desired: Mapping[str, DesiredUnit],
-    declared_kinds: Set[str],
+    declared: Set[str],
     why: Callable[[str], LeavingReason],
     effect: Callable[[DesiredUnit], LeavingEffect],
 ) -> tuple[Leaving, ...]:
-    """Return the deployed units that are not in the ownership set (`kinds`), except tombstones and held units."""
+    """Return the deployed units of `desired` that are not `declared`, except tombstones and held units.
+
+    Each entry says `why` the unit leaves, such as being disabled, and its `effect`: a teardown, a tombstone or a
+    release.
+    """
     leaving = []
     for name, document in sorted(desired.items()):
         is_deployed = document.unit.uid is not None
-        if name in declared_kinds or not is_deployed:
+        if name in declared or not is_deployed:
             continue
         if document.lifecycle in (LifecycleState.ACTIVE, LifecycleState.DELETING):
             leaving.append(Leaving(name, why(name), effect(document)))
@@ -71,8 +81,11 @@ def leaving_warning(
 
 def _leaving_fix(environment: str, leaving: tuple[Leaving, ...], recorded: Mapping[str, DesiredUnit]) -> str:
     """Advise restoring the units, but finishing any requested teardown, because restoring would not cancel it."""
-    documents = [recorded[entry.unit] for entry in leaving if entry.unit in recorded]
-    requested = [document.unit.name for document in documents if document.deletion and document.deletion.requested]
+    requested = []  # the units for which a person has run `nyl teardown`
+    for entry in leaving:
+        document = recorded.get(entry.unit)
+        if document is not None and document.deletion and document.deletion.requested:
+            requested.append(document.unit.name)
     restore = _advice_to_restore("other units" if requested else "units")
     if not requested:
         return restore

@@ -1,9 +1,10 @@
 """Build the rows of `nyl plan` for removed units.
 
-Suppose that a commit removes `db`. A dry run makes a `TeardownDecision` for it, which becomes this row:
+Suppose that a commit removes `db`. The plan makes the same *decision* as a run would, which says whether `db` is torn
+down, retained or released, or why it waits. `deletions.record` has that decision, and it becomes this row:
 
     action   TEARDOWN                   what a reconcile with --allow-teardown would do
-    reason   why `db` has left
+    reason   "removed from the source"  why `db` has left
     detail   "needs --allow-teardown"
     stop     TEARDOWN_NOT_ALLOWED       why a reconcile without options would not do it
 
@@ -45,6 +46,14 @@ _ACTIONS_BY_STATUS = {
 }
 
 
+_OPTIONS_CAN_START = (
+    *READY_OR_UNAPPROVED,  # It lacks at most an approval.
+    TeardownStatus.UNREADY,  # It would leave resources behind.
+    TeardownStatus.HAS_DEPENDENTS,  # A consumer stays.
+)
+"""The statuses of a teardown that the right options would start."""
+
+
 def planned_deletions(deletions: DeletionResults, leaving: Mapping[str, Leaving]) -> dict[str, UnitReport]:
     """Return the rows of the units with a teardown decision, in teardown order. `leaving` says why each has left."""
     rows = {name: _planned_deletion(deletions, name, leaving.get(name)) for name in deletions.decided()}
@@ -83,7 +92,7 @@ def _planned_deletion(deletions: DeletionResults, name: str, leaving: Leaving | 
         action = Action.BLOCKED
     row = decided_row(deletions, name, action, _planned_detail(deletions, name))
     row = replace(row, reason=_deletion_reason(document, leaving))
-    # If this teardown or a consumer's has started and is still waiting, that wait remains the row's stop.
+    # If the row waits for a started teardown, as for Argo CD, keep that stop, because no option would end it.
     if row.cause is Cause.TEARDOWN_WAIT:
         return row
     needed_options = decision.needed_options
@@ -103,16 +112,16 @@ def _planned_detail(deletions: DeletionResults, name: str) -> str:
     if deletions.never_ran(name):
         detail = NEVER_RAN
     # Restoring the declaration of `db` does not cancel a started or requested teardown, so name the command that does.
-    if deletions.is_torn_down_although_declared(name) and teardown.how_to_keep(document) not in clauses_of(detail):
-        return Clauses(detail, teardown.how_to_keep(document))
+    if deletions.is_torn_down_although_declared(name):
+        how_to_keep = teardown.how_to_keep(document)
+        if how_to_keep not in clauses_of(detail):
+            return Clauses(detail, how_to_keep)
     return detail
 
 
 def _required_options(decision: TeardownDecision, document: DesiredUnit, observed: ObservedUnit | None) -> str:
     """Describe the options that a teardown needs in order to start, as in "needs --allow-teardown", or return ''."""
-    # Options can start a teardown that lacks at most an approval (READY_OR_UNAPPROVED), that would leave resources
-    # behind (UNREADY), or that has a remaining consumer (HAS_DEPENDENTS). They do not help with any other status.
-    if decision.status not in (*READY_OR_UNAPPROVED, TeardownStatus.UNREADY, TeardownStatus.HAS_DEPENDENTS):
+    if decision.status not in _OPTIONS_CAN_START:
         return ""
     # No option overrides a newer commit that may still need the unit.
     if decision.cause is Cause.NEWER_COMMIT:

@@ -6,8 +6,9 @@ Suppose that a commit renames `db` to `database` without `movedFrom`. To nyl, `d
 2. Other warnings say that the teardown of `db` is pending, and that `db` owns a resource which `database` claims. Their
    fixes would compete with that advice, so `with_rename_fixes` replaces them.
 
-`RemovalFindings.look_alikes` maps `db` (`old`) to its *look-alike* `database` (`new`). A *twin* is a look-alike of a
-script, whose resources the script's teardown would delete. `moved_warning` builds NYL-UNIT-MOVED from such an entry.
+The run has already noticed the resemblance: `deletions.removals.similar_units` maps `db` (`old`) to a `SimilarUnit`
+(`match`) for `database` (`new`). If the two also appear to have the same resources, `match.shares_resources` is set,
+and `database` is the *twin* of `db`. The *ledger* is the run's working copy of nyl's state.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -53,14 +54,14 @@ def with_rename_fixes(
             rename_fixes.append(rename_warning.fix)
     # The warning that lists all leaving units gets these fixes only if they cover each of them.
     every_unit_has_a_fix = len(rename_fixes) == len(leaving)
-    if rename_fixes and every_unit_has_a_fix:
+    if leaving and every_unit_has_a_fix:
         summaries = [warning for warning in warnings if warning.code is Code.PLAN_UNITS_LEAVING]
         return tuple(_replace_fixes(warnings, summaries, Clauses(*rename_fixes)))
     return tuple(warnings)
 
 
 def moved_warning(ledger: Ledger, old: str, match: SimilarUnit) -> Diagnostic:
-    """Build NYL-UNIT-MOVED for a leaving unit that has a look-alike or a twin."""
+    """Build NYL-UNIT-MOVED for a leaving unit that resembles another one."""
     leaving = ledger.desired_of(old) or ledger.snapshot.desired.get(old)
     warning = _moved_warning_without_claims_hint(ledger, old, match)
     if leaving is None:
@@ -110,7 +111,7 @@ def with_claims_hint(fix: str, leaving: DesiredUnit, twin: SimilarUnit | None) -
 
 
 def is_guess(leaving: DesiredUnit, twin: SimilarUnit) -> bool:
-    """Return whether a look-alike or twin was matched by its spec's text, and not by its claims."""
+    """Return whether a similar unit was matched by the text of its spec, and not by a shared claim."""
     return not traits_of(leaving.unit).declares_claims or not have_claims(leaving.spec, twin.unit.spec)
 
 
@@ -120,8 +121,8 @@ def _with_fix_of_one_rename(
     """Copy the fix of one NYL-UNIT-MOVED `warning` to the diagnostics that the same rename causes."""
     # The warning is normally about the new unit. After a move to another environment, it is about `old` instead.
     new = str(warning.unit)
-    # Once the new unit has run, both warnings advise `nyl state forget`. The pending teardown keeps its own fix, which
-    # also says what to do if the two units are unrelated.
+    # Once the new unit has run, `warning` only advises `nyl state forget`. The pending teardown's own fix advises that
+    # too, and also says what to do if the two units are unrelated, so keep it.
     if _has_run(ledger, new):
         return diagnostics
     return _replace_fixes(diagnostics, _caused_by_rename(ledger, diagnostics, old, new), warning.fix)

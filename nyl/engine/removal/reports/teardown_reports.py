@@ -1,8 +1,8 @@
 """Build the report rows of removed units, for a run (`run_rows`) and for `nyl status` (`status_rows`).
 
 Suppose that a commit removes `db`. The run makes a *decision*, whose `TeardownStatus` says whether `db` is torn down,
-retained or released, or why it must wait. `deletions.record` has that decision and the unit's desired document. The
-row of `db` shows a *verdict*, which is a `Result` in a run and a `UnitState` in `nyl status`. A run has these cases:
+retained or released, or why it must wait. `deletions.record` has that decision and the unit's desired document. The row
+of `db` shows a *verdict*, which is a `Result` in a run and a `UnitState` in `nyl status`. A run has these cases:
 
     The removed unit                                  Decision    Verdict
     had a teardown in this run                        yes         the teardown's result, such as REMOVED or FAILED
@@ -10,7 +10,9 @@ row of `db` shows a *verdict*, which is a `Result` in a run and a `UnitState` in
     waits, or is retained or released in this run     yes         follows from the status, such as PENDING_TEARDOWN
     was already recorded as not deployed              no          REMOVED, or HELD if the unit is held
     is a tombstone                                    no          RETAINED, or RELEASED if another kind took its name
-    was torn down by a dead run                       no          REMOVED
+    was torn down by a *dead run*                     no          REMOVED
+
+A dead run is an earlier one that was killed. This run has recovered its results into `deletions.ledger.takeover`.
 
 If `db` waits, its row also has a `Stop` with the reason. `stop.lifted_by` has the options with which a reconcile would
 continue, such as --allow-teardown.
@@ -56,7 +58,7 @@ _STATES_BY_STATUS = {
     TeardownStatus.PROTECTS_PRODUCERS: UnitState.RETAINED,
     TeardownStatus.RELEASE: UnitState.PENDING_TEARDOWN,
 }
-_PLAIN_RECONCILE = NeededOptions()
+_PLAIN_RECONCILE = NeededOptions()  # A reconcile without any option continues.
 NEVER_RAN = "it never ran, so only its state files are deleted"
 
 
@@ -66,7 +68,7 @@ def run_rows(deletions: DeletionResults, unstarted: str) -> dict[str, UnitReport
     for name in deletions.left_undeployed():
         rows[name] = UnitReport(name, deletions.kind_of(name), Result.REMOVED, detail="it was not deployed")
     for name in deletions.released_tombstones():
-        if not deletions.is_declared(name):  # If the unit that took the name is selected, the row describes that unit.
+        if not deletions.is_declared(name):  # If the unit that took the name is declared, the row describes that unit.
             rows[name] = UnitReport(name, deletions.kind_of(name), Result.RELEASED)
     for name, document in deletions.tombstones_and_holds():
         is_held = document.lifecycle is LifecycleState.HELD
@@ -87,7 +89,7 @@ def _run_row(deletions: DeletionResults, name: str, why_unstarted: str) -> UnitR
 
 
 def _finished_row(deletions: DeletionResults, ended: Ended, decision: TeardownDecision) -> UnitReport:
-    # The decision is renewed after a teardown ends. UNCERTAIN then means that repeating the teardown is unsafe.
+    # The run decides on a unit again after its teardown ends. UNCERTAIN then means that a repetition is unsafe.
     next_run_recovers = decision.status is not TeardownStatus.UNCERTAIN
     row = finished_row(ended, ended.started.document.unit.kind, recovers=next_run_recovers)
     if isinstance(ended.outcome, Removed):
@@ -101,6 +103,7 @@ def _finished_row(deletions: DeletionResults, ended: Ended, decision: TeardownDe
 
 
 def _unstarted_row(deletions: DeletionResults, name: str, why_unstarted: str) -> UnitReport:
+    """Build the row of a unit whose teardown this run did not start, or that needs none."""
     status = deletions.record.decisions[name].status
     verdict = _RESULTS_BY_STATUS.get(status, _unfinished_result(deletions.record.documents[name]))
     is_ready = status is TeardownStatus.READY
@@ -124,14 +127,13 @@ def _unfinished_result(document: DesiredUnit) -> Result:
     return Result.TEARING_DOWN if is_in_progress(document) else Result.PENDING_TEARDOWN
 
 
-def dead_run_rows(deletions: DeletionResults, declared_kinds: Set[str]) -> dict[str, UnitReport]:
-    """Return the rows of the removed units that a dead run changed. `declared_kinds` has the units that are still
-    selected.
+def dead_run_rows(deletions: DeletionResults, declared: Set[str]) -> dict[str, UnitReport]:
+    """Return the rows of the units that a dead run changed, and that are no longer `declared`.
 
     A run with --unit deletes no units, so it reports these rows instead of `run_rows`.
     """
     changed_by_dead_runs = deletions.ledger.takeover.touched
-    return {name: _dead_run_row(deletions, name) for name in sorted(changed_by_dead_runs - declared_kinds)}
+    return {name: _dead_run_row(deletions, name) for name in sorted(changed_by_dead_runs - declared)}
 
 
 def _dead_run_row(deletions: DeletionResults, name: str) -> UnitReport:

@@ -6,18 +6,17 @@ Suppose that a commit removes `db`, and the run lacks --allow-teardown. `wait_wa
 
 It reads the `TeardownDecision` that the run has recorded for `db` in `deletions.record.decisions`:
 
-    status   UNPERMITTED, which selects the warning's code
-    stop     has the cause TEARDOWN_NOT_ALLOWED, which selects the function below that returns the message and the fix
-    grant    the options that would start the teardown, here --allow-teardown; `stop.lifted_by` has them too
-    others   the units that the deletion waits for, here none; `dependents` describes those that still use the unit
+    status           UNPERMITTED, which selects the warning's code
+    stop             has the cause TEARDOWN_NOT_ALLOWED, which selects the function that words the message and the fix
+    needed_options   the options that would start the teardown, here --allow-teardown; `stop.lifted_by` has them too
+    others           the names of the units that the deletion waits for, here none
+    dependents       the consumers that stay and still use the unit, here none
 
-`request` is the command line that a fix should repeat, such as `nyl teardown -e dev --all`. It is None if a plain
-reconcile continues the same teardown. `teardown_step` words the advice to run that command with the needed options.
+`rerun` is the command that a fix tells the user to run again, such as `nyl teardown -e dev --all`. It is None if a
+plain reconcile continues the teardown. `teardown_step` words the advice to run a command with the needed options.
 
 A `Sentence` joins texts, commands and `Phrase`s, whose wording can differ for a workflow or for several units.
 `Clauses` joins sentences with semicolons.
-
-If a consumer still uses the unit, the cause is IN_USE, and `_in_use_fix` chooses among several fixes.
 """
 
 from collections.abc import Sequence
@@ -54,7 +53,7 @@ WAIT_CODES = {
 
 
 def wait_warning(
-    deletions: DeletionResults, document: DesiredUnit, stop: Stop, request: CommandLine | None
+    deletions: DeletionResults, document: DesiredUnit, stop: Stop, rerun: CommandLine | None
 ) -> Diagnostic:
     """Explain why a deletion waits. The status selects the code, and the stop's more specific cause the text."""
     environment = deletions.ledger.snapshot.environment
@@ -68,25 +67,25 @@ def wait_warning(
         case Cause.SHARED_RESOURCES:
             message, fix = _shared_resources(deletions, document, stop)
         case Cause.NEVER_SUCCEEDED:
-            message, fix = _never_succeeded(deletions, document, request)
+            message, fix = _never_succeeded(deletions, document, rerun)
         case Cause.LEAVING_CONSUMER:
             message, fix = _leaving_consumer(environment, unit, document, decision)
         case Cause.TEARDOWN_WAIT:
-            message, fix = _consumer_tearing_down(environment, unit, decision, request)
+            message, fix = _consumer_tearing_down(environment, unit, decision, rerun)
         case Cause.IN_USE:
             message = Sentence(f"unit {unit} of {environment} is not torn down, because it is still ", stop.text)
-            fix = _in_use_fix(deletions, unit, decision.dependents, request)
+            fix = _in_use_fix(deletions, unit, decision.dependents, rerun)
         case Cause.INCOMPLETE_TEARDOWN:
-            message, fix = _incomplete_teardown(document, decision, request)
+            message, fix = _incomplete_teardown(document, decision, rerun)
         case _:  # the remaining causes have the status UNAPPROVED
             message = _approval_message(environment, unit, stop)
-            fix = _approval_fix(deletions.ledger, unit, stop, request)
+            fix = _approval_fix(deletions.ledger, unit, stop, rerun)
     return Diagnostic(WAIT_CODES[decision.status], message, fix, Severity.WARNING, environment, unit)
 
 
 def _teardown_not_allowed(deletions: DeletionResults, document: DesiredUnit, stop: Stop) -> tuple[str, str]:
-    # --allow-teardown starts all waiting teardowns. If that would apply another unit's plan without a review,
-    # `allowing_command` omits the option, and `teardown_step` then allows only this unit.
+    # Suppose that `db` and `cache` both wait, and no one has reviewed the plan of `cache`. --allow-teardown would start
+    # both, so in that case the advice allows only `db`.
     reconcile = allowing_command(
         deletions.ledger.snapshot.environment, stop.lifted_by, any_teardown_has_plan=deletions.any_teardown_has_plan
     )
@@ -99,9 +98,8 @@ def _teardown_not_allowed(deletions: DeletionResults, document: DesiredUnit, sto
     else:
         why = LEFT_OWNERSHIP_SET
         how_to_keep: tuple[object, ...] = ("restore ", _IT, " in source")
-        if (
-            unit in deletions.removals.rolled_back
-        ):  # the checkout still declares the unit, so there is nothing to restore
+        # After a rollback, the checkout still declares the unit, so there is nothing to restore.
+        if unit in deletions.removals.rolled_back:
             how_to_keep = ("commit `deletionPolicy: Retain` for ", _IT)
         fix = Sentence(tear_down, ", ", *how_to_keep, " to keep ", _IT, ", or ", _forget_step(environment, unit))
     waits = Sentence(f"unit {unit} of {environment} ", why, "; its teardown waits for ")
@@ -127,11 +125,11 @@ def _shared_resources(deletions: DeletionResults, document: DesiredUnit, stop: S
         if_unrelated = Sentence(f"correct `spec.claims` of {similar_unit.address}")
     fix = Sentence(_forget_step(environment, unit), "; if the two units are unrelated, ", if_unrelated)
     message = Sentence(_skipped_because(environment, unit), "unit ", stop.text)
-    # After a guess about a script, also advise declaring `spec.claims`.
     return message, with_claims_hint(fix, document, similar_unit)
 
 
-def _never_succeeded(deletions: DeletionResults, document: DesiredUnit, request: CommandLine | None) -> tuple[str, str]:
+def _never_succeeded(deletions: DeletionResults, document: DesiredUnit, rerun: CommandLine | None) -> tuple[str, str]:
+    """Explain that a script which never succeeded is torn down only if a person names it."""
     environment = document.unit.environment
     unit = document.unit.name
     why = Sentence(why_unproven(deletions.observed_of(unit)), ", and that spec may name resources that are not its own")
@@ -143,18 +141,19 @@ def _never_succeeded(deletions: DeletionResults, document: DesiredUnit, request:
         "; otherwise ",
         _forget_step(environment, unit),
     )
-    is_teardown_all = request is not None and request.has("all")
+    is_teardown_all = rerun is not None and rerun.has("all")
     if not (is_teardown_all or is_decommissioned(document)):
         return Sentence(_skipped_because(environment, unit), why), fix
-    # The repetition tears down the unit's producers. It also holds a forgotten unit, which a reconcile would run again.
-    repetition = request if is_teardown_all else command("teardown", environment, all=True)
+    # --all must be repeated to tear down the unit's producers. If the user forgets the unit instead, the repetition
+    # also holds it, so that no reconcile runs it again.
+    repetition = rerun if is_teardown_all else command("teardown", environment, all=True)
     return (
         Sentence(f"unit {unit} is not torn down with the rest of {environment}, because ", why),
         Sentence(fix, "; in both cases, finish with ", repetition),
     )
 
 
-def interruption_warning(deletions: DeletionResults, document: DesiredUnit, request: CommandLine | None) -> Diagnostic:
+def interruption_warning(deletions: DeletionResults, document: DesiredUnit, rerun: CommandLine | None) -> Diagnostic:
     """Explain how to keep the unit of an interrupted teardown, and how to finish that teardown."""
     environment = document.unit.environment
     unit = document.unit.name
@@ -165,7 +164,7 @@ def interruption_warning(deletions: DeletionResults, document: DesiredUnit, requ
     keep = cancel_step(document, is_declared=deletions.is_torn_down_although_declared(unit))
     is_all = is_decommissioned(document)
     teardown = command("teardown", environment, all=is_all, unit=None if is_all else unit)
-    finish = Sentence("finish the teardown with ", request or teardown)
+    finish = Sentence("finish the teardown with ", rerun or teardown)
     if deletions.record.decisions[unit].needs_retry:
         finish = Sentence("check that it is safe to repeat, run ", retry_command(environment, unit), ", and ", finish)
     fix = Sentence("to keep the unit, ", keep, "; otherwise ", finish)
@@ -189,14 +188,14 @@ def _leaving_consumer(
 
 
 def _consumer_tearing_down(
-    environment: str, unit: str, decision: TeardownDecision, request: CommandLine | None
+    environment: str, unit: str, decision: TeardownDecision, rerun: CommandLine | None
 ) -> tuple[str, str]:
     return (
         f"unit {unit} of {environment} waits for the teardown of {', '.join(decision.others)}, which is still in "
         "progress",
         Sentence(
             "run ",
-            request if is_preview_step(request) else command("reconcile", environment),
+            rerun if is_preview_step(rerun) else command("reconcile", environment),
             " once the wait is over, or confirm the removal with ",
             command("teardown", environment, unit=decision.others, confirm_removed=True),
         ),
@@ -204,11 +203,11 @@ def _consumer_tearing_down(
 
 
 def _incomplete_teardown(
-    document: DesiredUnit, decision: TeardownDecision, request: CommandLine | None
+    document: DesiredUnit, decision: TeardownDecision, rerun: CommandLine | None
 ) -> tuple[str, str]:
     environment = document.unit.environment
     unit = document.unit.name
-    base_command = request or command("reconcile", environment)
+    base_command = rerun or command("reconcile", environment)
     obstacles = "; ".join(document.readiness)
     return (
         f"the teardown of unit {unit} of {environment} was not started because it would be incomplete: {obstacles}",
@@ -226,11 +225,11 @@ def _approval_message(environment: str, unit: str, stop: Stop) -> str:
     return Sentence(f"the teardown of unit {unit} of {environment} waits for an approval: ", stop.text)
 
 
-def _approval_fix(ledger: Ledger, unit: str, stop: Stop, request: CommandLine | None) -> str:
+def _approval_fix(ledger: Ledger, unit: str, stop: Stop, rerun: CommandLine | None) -> str:
     # If this run has planned the teardown, its report shows that plan, and the fix can contain its digest.
     stopped = ledger.stopped.get(unit)  # set if this run was not allowed to apply the teardown
     shown_digest = stopped.digest if stopped and stopped.planned else None
-    fix = teardown_step(ledger.snapshot.environment, unit, stop, shown_digest, request)
+    fix = teardown_step(ledger.snapshot.environment, unit, stop, shown_digest, rerun)
     if stopped:
         return Clauses(fix, varying_plan_advice(stopped.stop))
     return fix
@@ -244,28 +243,26 @@ def is_kind_change(document: DesiredUnit) -> bool:
 # Teardowns that a consumer prevents.
 
 
-def _in_use_fix(
-    deletions: DeletionResults, unit: str, consumers: Sequence[Consumer], request: CommandLine | None
-) -> str:
+def _in_use_fix(deletions: DeletionResults, unit: str, consumers: Sequence[Consumer], rerun: CommandLine | None) -> str:
     """Advise how to end the consumers' dependency on `unit`.
 
     Most fixes end with the `override`, "to tear it down anyway, ...", which adds --allow-dependents.
     """
     environment = deletions.ledger.snapshot.environment
-    override = _override_step(deletions.record.documents[unit], deletions.record.decisions[unit], request)
+    override = _override_step(deletions.record.documents[unit], deletions.record.decisions[unit], rerun)
     consumer_stays_in_other_environment = unit in deletions.record.used_elsewhere
     files_refer_to_unit = any(consumer.is_declared_reader for consumer in consumers)
     if consumer_stays_in_other_environment or files_refer_to_unit:
         return Clauses(dependents_fix(environment, unit, consumers), override)
     all_are_in_this_environment = are_local(consumers)
     if all_are_in_this_environment:
-        return _same_environment_fix(deletions, unit, consumers, override, request)
+        return _same_environment_fix(deletions, unit, consumers, override, rerun)
     # A consumer that may be leaving another environment should be torn down first, so suggest no override.
     return dependents_fix(environment, unit, consumers)
 
 
 def _same_environment_fix(
-    deletions: DeletionResults, unit: str, consumers: Sequence[Consumer], override: str, request: CommandLine | None
+    deletions: DeletionResults, unit: str, consumers: Sequence[Consumer], override: str, rerun: CommandLine | None
 ) -> str:
     """Advise on consumers that are all in the unit's environment, and whose files no longer refer to the unit.
 
@@ -279,9 +276,8 @@ def _same_environment_fix(
         if consumer_document is not None and not is_tombstone(consumer_document):
             return _deployed_consumer_fix(environment, unit, name, override)
     forget = dependents_fix(environment, unit, consumers)
-    # A `request` such as `nyl teardown` is repeated as it is. A plain reconcile gets the `needed_options`.
-    options = deletions.record.decisions[unit].needed_options if request is None else NeededOptions()
-    retry = advise_command(deletions.record.documents[unit], options, request or command("reconcile", environment))
+    options = _options_to_add(deletions.record.decisions[unit], rerun)
+    retry = advise_command(deletions.record.documents[unit], options, rerun or command("reconcile", environment))
     return Clauses(Sentence(forget, ", then ", retry), override)
 
 
@@ -313,8 +309,9 @@ def _deployed_consumer_fix(environment: str, unit: str, consumer: str, override:
 def dependents_fix(environment: str, unit: str, consumers: Sequence[Consumer]) -> str:
     """Return the step after which the consumers no longer depend on `unit`.
 
-    The first case that applies decides: a consumer's files refer to the unit, a consumer is a tombstone, a state is
-    unreadable, or the consumers are still deployed in other environments.
+    If the consumers are all in the unit's own environment, each must be a tombstone or have files that refer to the
+    unit. The first case that applies decides: a consumer's files refer to the unit, a consumer is a tombstone, a state
+    is unreadable, or the consumers are still deployed in other environments.
     """
     reader = next((consumer for consumer in consumers if consumer.is_declared_reader), None)
     if reader is not None and reader.resource is not None:
@@ -322,8 +319,7 @@ def dependents_fix(environment: str, unit: str, consumers: Sequence[Consumer]) -
     if reader is not None:
         edit = f"remove the dependency on {reader.directory or '.'} from the Terragrunt files of {reader}"
         return f"restore the unit {unit}, or {edit}"
-    # No reconcile removes a tombstone, so it must be forgotten. Consumers that are all in the unit's environment are
-    # assumed to be tombstones here. `_same_environment_fix` handles deployed ones.
+    # No reconcile removes a tombstone, so the user must forget it.
     if are_local(consumers):
         return _forget_tombstone(environment, unit, consumers[0])
     for consumer in consumers:
@@ -346,20 +342,23 @@ def _forget_tombstone(environment: str, unit: str, tombstone: Consumer) -> str:
     )
 
 
-def _override_step(document: DesiredUnit, decision: TeardownDecision, request: CommandLine | None) -> str:
+def _override_step(document: DesiredUnit, decision: TeardownDecision, rerun: CommandLine | None) -> str:
     environment = document.unit.environment
     # A teardown that would be incomplete gets this far only with --allow-incomplete, so suggest that option too.
     would_be_incomplete = bool(document.readiness)
-    base_command = request or command("reconcile", environment, allow_incomplete=would_be_incomplete)
-    # A plain reconcile gets the `needed_options`. A `request` gets none of them, and so no approval:
-    # `nyl plan --teardown` shows no digest for a unit that is in use.
-    options = decision.needed_options if request is None else NeededOptions()
-    step = advise_command(document, options, base_command.with_options(allow_dependents=True))
+    base_command = rerun or command("reconcile", environment, allow_incomplete=would_be_incomplete)
+    step = advise_command(document, _options_to_add(decision, rerun), base_command.with_options(allow_dependents=True))
     return Sentence("to tear it down anyway, ", step)
+
+
+def _options_to_add(decision: TeardownDecision, rerun: CommandLine | None) -> NeededOptions | None:
+    """Return the options that the advised command needs for a unit in use. `rerun` is repeated as it is."""
+    # `nyl teardown` gets no --approve, because `nyl plan --teardown` shows no digest for a unit that is in use.
+    return decision.needed_options if rerun is None else NeededOptions()
 
 
 def advise_command(document: DesiredUnit, options: NeededOptions | None, run: CommandLine) -> str:
     """Return the advice to run the command `run` with additional options, such as --allow-teardown."""
-    # `teardown_step` takes the options inside a `Stop`. With a `request`, it ignores the cause.
+    # `teardown_step` takes the options inside a `Stop`. Given a command, it ignores the cause.
     stop = Stop(Cause.TEARDOWN_NOT_ALLOWED, lifted_by=options or NeededOptions())
     return teardown_step(document.unit.environment, document.unit.name, stop, request=run)

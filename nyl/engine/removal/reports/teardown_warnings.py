@@ -10,8 +10,8 @@ releases it. `deletion_warnings` returns both warnings, and `waiting_warnings`, 
 *decision*, which says whether the deletion proceeds or why it waits. `deletions.outcome.ended` has the results of the
 teardowns that ran.
 
-`request` is the command that a fix should suggest running again, such as `nyl teardown -e dev --all`. It is None if a
-plain reconcile continues the same teardown.
+`rerun` is the command that a fix should suggest running again, such as `nyl teardown -e dev --all`. It is None if a
+plain reconcile continues the teardown. A teardown is *requested* if a person has run `nyl teardown` for the unit.
 """
 
 from collections.abc import Iterator
@@ -44,17 +44,17 @@ lazy from nyl.units.remedies import remedy
 
 
 def deletion_warnings(
-    environment: str, deletions: DeletionResults, request: CommandLine | None = None
+    environment: str, deletions: DeletionResults, rerun: CommandLine | None = None
 ) -> tuple[Diagnostic, ...]:
     """Return a run's warnings about waiting deletions, in teardown order, and about remaining resources."""
-    return (*waiting_warnings(environment, deletions, request), *_finished_deletion_warnings(environment, deletions))
+    return (*waiting_warnings(environment, deletions, rerun), *_finished_deletion_warnings(environment, deletions))
 
 
 def waiting_warnings(
-    environment: str, deletions: DeletionResults, request: CommandLine | None = None
+    environment: str, deletions: DeletionResults, rerun: CommandLine | None = None
 ) -> tuple[Diagnostic, ...]:
     """Return the warnings and errors about the deletions that have not finished."""
-    return (*_warnings_by_unit(environment, deletions, request), *preview_warnings(environment, deletions))
+    return (*_warnings_by_unit(environment, deletions, rerun), *preview_warnings(environment, deletions))
 
 
 def preview_warnings(environment: str, deletions: DeletionResults) -> Iterator[Diagnostic]:
@@ -71,32 +71,37 @@ def preview_warnings(environment: str, deletions: DeletionResults) -> Iterator[D
         )
 
 
-def _warnings_by_unit(
-    environment: str, deletions: DeletionResults, request: CommandLine | None
-) -> Iterator[Diagnostic]:
-    teardowns = deletions.record
-    for name, decision in teardowns.decisions.items():
-        document = teardowns.documents[name]
-        if name in teardowns.errors:
-            yield from teardowns.errors[name].about(environment=environment, unit=name).diagnostics
+def _warnings_by_unit(environment: str, deletions: DeletionResults, rerun: CommandLine | None) -> Iterator[Diagnostic]:
+    record = deletions.record
+    for name, decision in record.decisions.items():
+        document = record.documents[name]
+        if name in record.errors:
+            yield from record.errors[name].about(environment=environment, unit=name).diagnostics
         if is_kind_change(document) and not _is_deletion_finished(deletions, name):
             yield _pending_kind_change(environment, name, document, decision)
-        # If the teardown is not safe to repeat, its decision reports that instead of the interruption.
-        if decision.cause is Cause.INTERRUPTED or (decision.needs_retry and is_interrupted(document)):
-            # The warnings below describe a teardown that a reconcile continues.
-            yield interruption_warning(deletions, document, request)
-            continue
+        if _waits_after_interruption(document, decision):
+            yield interruption_warning(deletions, document, rerun)
+            continue  # The warnings below describe a teardown that a reconcile continues.
+
         is_waiting = decision.status in WAIT_CODES and name not in deletions.outcome.ended
         if is_waiting and decision.stop is not None:
-            yield wait_warning(deletions, document, decision.stop, request)
+            yield wait_warning(deletions, document, decision.stop, rerun)
         if name in deletions.failed_before_start:
-            yield _failed_before_start(environment, name, deletions, request)
-        if traits_of(document.unit).tears_down_last_success and teardowns.effects[name] is LeavingEffect.TEARDOWN:
+            yield _failed_before_start(environment, name, deletions, rerun)
+        is_script = traits_of(document.unit).tears_down_last_success
+        if is_script and record.effects[name] is LeavingEffect.TEARDOWN:
             is_preview = deletions.ledger.snapshot.record.preview is not None
             yield from _may_delete_too_much(document, deletions.observed_of(name), is_preview=is_preview)
             yield from _may_delete_too_little(document, deletions.observed_of(name))
         if deletions.is_torn_down_although_declared(name):
             yield _still_declared(environment, document, decision)
+
+
+def _waits_after_interruption(document: DesiredUnit, decision: TeardownDecision) -> bool:
+    """Return whether a teardown was cancelled or killed, and now waits for a person."""
+    if decision.needs_retry:  # It is also unsafe to repeat, so the decision has that as its cause instead.
+        return is_interrupted(document)
+    return decision.cause is Cause.INTERRUPTED
 
 
 def _pending_kind_change(environment: str, unit: str, document: DesiredUnit, decision: TeardownDecision) -> Diagnostic:
@@ -179,23 +184,23 @@ def _still_declared(environment: str, document: DesiredUnit, decision: TeardownD
 
 
 def _failed_before_start(
-    environment: str, name: str, deletions: DeletionResults, request: CommandLine | None
+    environment: str, name: str, deletions: DeletionResults, rerun: CommandLine | None
 ) -> Diagnostic:
     """Warn about a teardown that failed before it destroyed anything, and is therefore still pending."""
     failure = deletions.failed_before_start[name]
     ended = deletions.outcome.ended[name]
     if ended.is_denied:
         return _denied_by_policy(environment, name, deletions, failure.message)
-    # If the user has set `TF_CLI_ARGS=-target=...` to destroy one resource, nyl has stopped the teardown. The unit does
-    # not receive that variable, so the teardown would have destroyed all of its resources.
-    if request and ended.is_stopped_by_variable:
-        return _withheld_variable(environment, name, failure, request)
+    # Suppose that the user set `TF_CLI_ARGS=-target=...` to destroy one resource. nyl does not pass that variable to
+    # the unit, so the teardown would have destroyed everything, and was stopped instead.
+    if rerun and ended.is_stopped_by_variable:
+        return _withheld_variable(environment, name, failure, rerun)
     record = deletions.record
-    return _failure_with_retry_advice(environment, record.documents[name], failure, record.decisions[name], request)
+    return _failure_with_retry_advice(environment, record.documents[name], failure, record.decisions[name], rerun)
 
 
 def _failure_with_retry_advice(
-    environment: str, document: DesiredUnit, failure: Failed, decision: TeardownDecision, request: CommandLine | None
+    environment: str, document: DesiredUnit, failure: Failed, decision: TeardownDecision, rerun: CommandLine | None
 ) -> Diagnostic:
     unit = document.unit.name
     # Suggest `nyl reconcile`, with --allow-teardown-of unless the teardown was requested or has started. Leave out
@@ -206,8 +211,8 @@ def _failure_with_retry_advice(
     reconcile_advice = advise_command(document, options, command("reconcile", environment))
     correction = remedy(failure.message, failure.category)
     fix: str = Sentence(correction, ", then ", reconcile_advice)
-    if request is not None and is_preview_step(request):  # For a preview, suggest `nyl preview up` or `down` instead.
-        fix = preview_retry(correction, unit, request)
+    if rerun is not None and is_preview_step(rerun):  # For a preview, suggest `nyl preview up` or `down` instead.
+        fix = preview_retry(correction, unit, rerun)
     elif failure.category is FailureCategory.EXECUTION:  # the tool failed, perhaps because of the unit's files
         fix = Sentence(
             fix,
@@ -221,9 +226,9 @@ def _failure_with_retry_advice(
     return Diagnostic(Code.UNIT_FAILED, Sentence(message, failure.message), fix, Severity.WARNING, environment, unit)
 
 
-def _withheld_variable(environment: str, unit: str, failure: Failed, request: CommandLine) -> Diagnostic:
+def _withheld_variable(environment: str, unit: str, failure: Failed, rerun: CommandLine) -> Diagnostic:
     message = Sentence(f"the teardown of unit {unit} did not start: ", failure.message)
-    fix = Sentence("to destroy all of its resources, unset the variable and run ", request)
+    fix = Sentence("to destroy all of its resources, unset the variable and run ", rerun)
     return Diagnostic(Code.UNIT_FAILED, message, fix, Severity.WARNING, environment, unit)
 
 
@@ -239,7 +244,7 @@ def _denied_by_policy(environment: str, unit: str, deletions: DeletionResults, e
 
 
 def _finished_deletion_warnings(environment: str, deletions: DeletionResults) -> Iterator[Diagnostic]:
-    declared_kinds = deletions.marks.declared_kinds  # the kinds of the selected units, by name
+    declared_kinds = deletions.marks.declared_kinds
     for name, document in deletions.record.documents.items():
         if name in declared_kinds and is_kind_change(document) and _is_deletion_finished(deletions, name):
             is_retained = name in deletions.record.retained

@@ -1,5 +1,5 @@
-"""Mark the leaving units, decide on each, and run the teardowns that may start.
+"""Mark the units that leave an environment, decide on each, and run the teardowns that may start.
 
-Start at `teardowns.py`. `decisions.py` lists the reasons for which a teardown waits, and `agenda.py` hands the others
-to the scheduler.
+If a commit removes `db`, `marking.py` records its deletion in nyl's state, `coordinator.py` finds out whether the
+deletion may proceed, and `agenda.py` hands the teardown to the scheduler. Start at `coordinator.py`.
 """

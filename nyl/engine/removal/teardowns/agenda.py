@@ -1,21 +1,16 @@
 """Hand the teardowns that may start to the scheduler, and turn their outcomes into checkpoints.
 
-An *agenda* is the scheduler's source of work. Suppose that `app` uses `db`, and that both are leaving:
+Suppose that `app` uses `db`, and a commit removes both. The scheduler calls its *agenda*, the source of its work:
 
-1. `ready` has `DeletionCoordinator` decide on both units, and returns `app`.
-2. The scheduler calls `begin`, pushes a record of the start, and runs the teardown of `app`.
-3. `checkpoint` returns the result for the scheduler to push, and drops `app` from the *ledger*, the run's copy of
-   nyl's state.
+1. `ready` has the `DeletionCoordinator` decide on both units. It returns `app`, because consumers go first.
+2. `begin` returns the teardown of `app`. The scheduler pushes a record of the start, and runs the teardown.
+3. `checkpoint` returns the result for the scheduler to push. It also drops `app` from the *ledger*, the run's working
+   copy of nyl's state.
 4. `advance` returns `db`, which no longer waits for `app`, and the scheduler continues at step 2.
 
-A unit whose status is READY must pass two last checks before step 2. It becomes BROKEN if its recorded files are
-missing or its claims are refused, and HAS_DEPENDENTS if a remaining unit uses it.
-
-With --fail-fast, no teardown starts while another one needs an approval. A failed execution does not make a teardown
-wait, because a script is torn down with the spec of its last success.
-
-A started teardown can still stop. The executor checks its plan against the approval and the policies. Its driver may
-also return `Waiting`, for example until Argo CD has removed the unit's workloads. A later run then continues it.
+The coordinator gives each unit a status, and READY means that its teardown is permitted. Two checks need a fetch, so
+the agenda makes them only for READY units. A unit becomes BROKEN if the files that it was deployed with are missing or
+another unit claims its resources. It becomes HAS_DEPENDENTS if a unit that stays still uses it.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -37,18 +32,19 @@ from nyl.engine.rules.removal import lifecycle
 from nyl.engine.rules.removal.teardown import TeardownStatus, queued_deletions
 from nyl.engine.rules.runs.ledger import Edits
 from nyl.state.model.coordination import Checkpoint
-from nyl.state.model.documents import Work
+from nyl.state.model.documents import DesiredUnit, Work
 from nyl.units.outcomes import Failed, Removed
 
 
 class TeardownAgenda:
-    """Runs the teardowns that `coordinator` allows. In each method, `ended` has the units that have run in this run."""
+    """Runs the teardowns that a coordinator allows. A method's `ended` names the units that this run has finished."""
 
     def __init__(self, coordinator: DeletionCoordinator, runner: TeardownRunner) -> None:
         self.coordinator = coordinator
         self.ledger = coordinator.ledger
         self.runner = runner
         self.record = coordinator.record
+        """Each leaving unit's decision, desired document and error, from which the run's report is made."""
         self._facts = coordinator.removals.facts
         self._permissions = coordinator.checks.permissions
         self._loaded: dict[str, RecordedUnit | NylError] = {}
@@ -66,42 +62,41 @@ class TeardownAgenda:
     def ready(self, ended: Collection[str]) -> list[str]:
         """Decide on every leaving unit, and return the teardowns that may start. Called while none is running."""
         decisions = self.coordinator.decide_and_apply()
-        # A unit that is still in use would not start if it were approved, so it must not stop a run with --fail-fast.
+
+        # A unit that is still in use would not start if it were approved, so it does not count as awaiting approval.
         unapproved = self._remaining_with(TeardownStatus.UNAPPROVED)
         awaiting_approval = [name for name in unapproved if self.coordinator.check_consumers(name)]
-        if awaiting_approval and self._permissions.stops_at_waits:
+        is_fail_fast = self._permissions.stops_at_waits
+        if awaiting_approval and is_fail_fast:
             return []
+
         candidates = [name for name in self._remaining_with(TeardownStatus.READY) if name not in ended]
         if not candidates:
             return []
-        queued_behind_consumers = sorted(queued_deletions(decisions))
-        self._preload([*candidates, *queued_behind_consumers])
+        # Load the files of `db` together with those of `app`, so that `db` can start as soon as `app` is gone.
+        next_in_line = sorted(queued_deletions(decisions))
+        self._preload([*candidates, *next_in_line])
         return [name for name in candidates if self._check_start(name)]
 
     def begin(self, name: str) -> Started:
         """Return the call that tears a unit down, and the desired document that records its start."""
-        recorded = self._loaded[name]
-        assert isinstance(recorded, RecordedUnit)
         document = self.record.documents[name]
         decided = self.record.decisions[name]
         observed = self.ledger.observed_of(name)
         receipt = self.ledger.facts_of(name)
-        allow_incomplete = self._permissions.allow_incomplete
-        options = checkpoints.driver_options(document, observed, allow_incomplete=allow_incomplete)
-        loaded = replace(
-            recorded,
-            is_partly_removed=lifecycle.is_partly_removed(document, observed),
-            present_day_directories=self.coordinator.decider.check_exclusions(document),  # already passed, and cached
-        )
-        # --shown limits a run to the plans that a person has seen. Any other teardown calls its driver only to report
-        # its plan. It must stay pending, or the next run would continue it without --allow-teardown.
-        may_only_plan = decided.limit is not None and decided.limit.is_unseen_teardown
-        if not may_only_plan:
+        unit = self._unit_for_driver(document)
+        options = checkpoints.driver_options(document, observed, allow_incomplete=self._permissions.allow_incomplete)
+
+        # With --shown, a run applies only the plans that a person has seen. For any other teardown, the driver stops
+        # after its plan. Recording that as a start would let the next run continue it without --allow-teardown.
+        stops_after_plan = decided.limit is not None and decided.limit.is_unseen_teardown
+        if not stops_after_plan:
             document = lifecycle.mark_in_progress(document)
+
+        allowed_changes = with_approval(decided.approval, decided.limit)
+        tear_down = partial(self.runner.tear_down, unit, document, receipt, options, allowed_changes)
         decision = Decision(DecisionStatus.READY, decided.reason, Trigger(RunCause.TEARDOWN), approval=decided.approval)
-        allowed = with_approval(decided.approval, decided.limit)  # the executor checks the teardown's plan against it
-        tear_down = partial(self.runner.tear_down, loaded, document, receipt, options, allowed)
-        return Started(self._facts.environment, recorded.unit, document, decision, tear_down)
+        return Started(self._facts.environment, unit.unit, document, decision, tear_down)
 
     def checkpoint(self, ended: Ended) -> Checkpoint:
         """Return a teardown's checkpoint, and drop the documents of a removed unit."""
@@ -114,7 +109,8 @@ class TeardownAgenda:
         previous = self.ledger.results.get(name)
         if previous is None:
             return checkpoint
-        # The unit keeps its receipt. If that was imported from a killed run, its artifacts are not in the state yet.
+        # The unit was not removed, so it keeps its receipt. If this run recovered that receipt from a killed run, the
+        # receipt's artifacts and attestations are not in nyl's state yet, and this checkpoint must carry them.
         return replace(checkpoint, artifacts=previous.artifacts, attestations=previous.attestations)
 
     def advance(self, name: str) -> Unblocked:
@@ -137,17 +133,18 @@ class TeardownAgenda:
                 self.coordinator.decide_and_apply_one(producer)
                 self._add_if_ready(producer, unblocked)
             else:
-                # Do not retain or release the producer yet, because the run's next push may reveal a hold on it. The
-                # scheduler runs a deferred step after that push and then calls `advance`, so an empty step waits.
-                unblocked.deferred[producer] = lambda: None
+                # Someone may have held the producer since the run began, which the run learns at its next push.
+                # Retaining or releasing it now would ignore that hold.
+                unblocked.revisit_after_push(producer)
         return unblocked
 
     def renew(self, names: Iterable[str]) -> None:
-        """Do nothing. The scheduler calls this to renew outdated decisions, but `ready` always decides again."""
+        """Do nothing. `ready` decides on every unit again, so this agenda has no outdated decisions to renew."""
 
     def note_cancellation(self, outcome: RunOutcome) -> None:
-        """Mark the teardowns that a cancellation cut short as the next run will, so that this run's report agrees."""
-        if not outcome.cancelled or self.runner.preview is not None:
+        """If the run was cancelled, mark the teardowns that it cut short as interrupted, so they wait for a person."""
+        is_preview = self.runner.preview is not None  # A preview has no operator to wait for.
+        if not outcome.cancelled or is_preview:
             return
         for name, ended in outcome.ended.items():
             document = self.ledger.desired_of(name)
@@ -156,11 +153,23 @@ class TeardownAgenda:
             if lifecycle.is_cut_short(self.ledger.results[name]):
                 self.ledger.apply(Edits({name: lifecycle.with_interruption(document, interrupted=True)}))
 
+    def _unit_for_driver(self, document: DesiredUnit) -> RecordedUnit:
+        """Return a unit's loaded files, with what its driver must know about earlier teardowns and exclusions."""
+        name = document.unit.name
+        loaded = self._loaded[name]
+        assert isinstance(loaded, RecordedUnit)
+        return replace(
+            loaded,
+            is_partly_removed=lifecycle.is_partly_removed(document, self.ledger.observed_of(name)),
+            present_day_directories=self.coordinator.decider.check_exclusions(document),  # already passed, and cached
+        )
+
     def _remaining_with(self, status: TeardownStatus) -> list[str]:
         """Return the units that have a status and are not removed yet, consumers first."""
         return [name for name in self.record.having(status) if name not in self.ledger.dropped]
 
     def _add_if_ready(self, name: str, unblocked: Unblocked) -> None:
+        """Add a unit to `unblocked` if it may start. If it awaits approval under --fail-fast, stop the run instead."""
         status = self.record.decisions[name].status
         if status is TeardownStatus.READY:
             # Loading files here would delay the push of a result, so such a unit is left to `ready`.
@@ -184,7 +193,7 @@ class TeardownAgenda:
         self.record.documents[name] = ended.started.document
         return checkpoint
 
-    # The last checks
+    # The checks that need a fetch
 
     def _preload(self, names: Sequence[str]) -> None:
         """Fetch the files, states and claims that `_check_start` needs, so that no fetch delays a result later."""
@@ -197,12 +206,12 @@ class TeardownAgenda:
         self._loaded.update(runner.read(documents))
         unstarted = [document for document in documents if not lifecycle.is_in_progress(document)]
         if unstarted:
-            # The first lookup of any unit's consumers reads all other environments.
+            # Looking up one unit's consumers fetches the states of all other environments, and caches them.
             self.coordinator.checks.other_environments.consumers(unstarted[0].unit.name)
         commit = self._facts.source_commit
         units = (recorded.unit for recorded in self._loaded.values() if isinstance(recorded, RecordedUnit))
         runner.claims.preload(units, commit)
-        # A new unit may have taken over the resources of a leaving one without having recorded a claim yet.
+        # If `db` was renamed to `store`, which has not run yet, nyl's state lacks the claim of `store`. Read it now.
         runner.claims.read_claims_of_new_units(documents, self.ledger, commit, runner.find_claims)
 
     def _check_start(self, name: str) -> bool:

@@ -2,12 +2,14 @@
 
 Suppose that a run tears down `db`. `driver_options` instructs the driver, which returns one of these outcomes:
 
-| Outcome | Checkpoint from | It records |
-| --- | --- | --- |
-| `Removed` | `teardown_checkpoint` | The removal, and the resources that may remain |
-| `Waiting` | `teardown_checkpoint` | The progress from which a later run continues |
-| `Failed` without effects, and no earlier run began the teardown | `unstarted_checkpoint` | No failure |
-| Any other `Failed`, or `Uncertain` | `reclassify_failed_plan`, then `teardown_checkpoint` | A condition |
+    Removed     `db` is gone. The checkpoint lists any resources that may remain.
+    Waiting     The teardown continues in a later run, as when Argo CD still has to remove workloads.
+    Failed      The checkpoint records a condition.
+    Uncertain   The checkpoint records a condition.
+
+`teardown_checkpoint` builds these checkpoints. A failure has two special cases. If no attempt has begun to destroy
+`db`, use `unstarted_checkpoint`, which records no condition. Otherwise, pass the failure through
+`reclassify_failed_plan` first.
 """
 
 from nyl.core.clock import Instant
@@ -40,7 +42,7 @@ def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | 
     match outcome:
         case Removed():
             observed = ObservedUnit(document.unit, receipt)
-            predicted_leftovers = document.readiness
+            predicted_leftovers = document.readiness  # what the driver said in advance that it could not remove
             reasons = (*predicted_leftovers, outcome.incomplete)
             incomplete = "; ".join(reason for reason in reasons if reason)
             confirmed = outcome.confirmed or _confirmed_by(document)
@@ -56,10 +58,10 @@ def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | 
 
 
 def unstarted_checkpoint(document: DesiredUnit, recorded: ObservedUnit | None) -> Checkpoint:
-    """Build the checkpoint of a teardown that failed before its destructive step.
+    """Build the checkpoint of a teardown that failed before its destructive step, and so stays pending.
 
-    The teardown stays pending. A condition would make the unit run again if it is declared again, and would replace
-    the condition of its last execution.
+    It records no failure. If a later commit restored `db`, such a condition would make `db` run again for no reason. It
+    would also overwrite the condition of the unit's last execution.
     """
     observed = without_teardown_condition(recorded or ObservedUnit(document.unit))
     return Checkpoint(observed, effects=False, work=Work.TEARDOWN)

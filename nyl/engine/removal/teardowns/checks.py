@@ -1,12 +1,13 @@
 """Collect everything outside the environment's own state that can stop a teardown.
 
-A reconcile builds its `TeardownChecks` in `declared_checks.py`, and `nyl teardown` in `requests.py`. The
-lookups read Git only when they are called, so a run without leaving units pays nothing for them.
+Suppose that `db` leaves `dev`. The state of `dev` does not show whether the run has --allow-teardown, whether
+`prod/app` reads `db`, or whether a Terragrunt `exclude` block forbids destroying it. `TeardownChecks` has those options
+and lookups. The lookups read Git only when they are called, so a run without leaving units pays nothing for them.
 """
 
 from collections.abc import Callable, Iterable
 from functools import cache
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from msgspec import Struct
 
@@ -27,7 +28,30 @@ if TYPE_CHECKING:
     from nyl.engine.removal.teardowns.previews import PreviewTeardowns
 
 ReviewDeletion = Callable[[str, DesiredUnit, LeavingEffect], ReviewDecision]
+"""Returns whether the reviewed plan and newer commits allow a deletion, given the unit's name, document and effect."""
 _CheckExclusions = Callable[[DesiredUnit], tuple[CurrentDirectory, ...]]
+
+
+class DeclaredConsumers(Protocol):
+    """What the source commit says about the use of leaving units."""
+
+    def producers(self) -> ProducersByUnit:
+        """Map each up-to-date unit to the producers that it declares, which replace those in nyl's state."""
+
+    def readers(self, document: DesiredUnit, observed: ObservedUnit | None) -> Iterable[Consumer]:
+        """Return the declared units whose files name a leaving unit's directory or read its resources."""
+
+
+class NoDeclaredConsumers:
+    """The `DeclaredConsumers` of a command that does not render the source, such as `nyl teardown`."""
+
+    def producers(self) -> ProducersByUnit:
+        """Return no units, so that each keeps the producers in nyl's state."""
+        return {}
+
+    def readers(self, document: DesiredUnit, observed: ObservedUnit | None) -> Iterable[Consumer]:
+        """Return no readers."""
+        return ()
 
 
 class TeardownChecks(Struct, frozen=True, kw_only=True):
@@ -36,23 +60,23 @@ class TeardownChecks(Struct, frozen=True, kw_only=True):
     permissions: TeardownPermissions
     """The --allow-* options and the approvals."""
     review: ReviewDeletion | None
-    """Checks a deletion against the reviewed plan and a newer commit. None if the run has no such limit."""
+    """None if the run has neither a reviewed plan nor a newer commit to check."""
     other_environments: OtherEnvironments
     """Finds a unit's consumers and producers in other environments."""
-    declared_producers: Callable[[], ProducersByUnit]
-    """Returns the declared producers of the units that are current, which replace their recorded ones."""
-    declared_readers: Callable[[DesiredUnit, ObservedUnit | None], Iterable[Consumer]]
-    """Returns the declared units whose files name a leaving unit's directory or read its resources."""
+    declared_consumers: DeclaredConsumers
     check_exclusions: _CheckExclusions
-    """Raises NylError if the current commits exclude a Terragrunt unit. Otherwise returns its directories there."""
+    """Raises NylError if Terragrunt excludes a unit from `destroy`. Otherwise returns the directories that it read."""
     preview: PreviewTeardowns | None
-    """Finds a preview's scripts that share another environment's resources. None elsewhere, and in a plan."""
+    """Finds a preview's scripts that share another environment's resources. Only a run in a preview has it."""
 
 
 def exclusion_check(
     workspace: Workspace, environment: Environment, find_commits: Callable[[], list[str]]
 ) -> _CheckExclusions:
-    """Return the check of Terragrunt's exclusions. `find_commits` is called once, for the first Terragrunt unit."""
+    """Return `TeardownChecks.check_exclusions`, which reads a Terragrunt unit's files in some commits.
+
+    Finding those commits may need a fetch, so `find_commits` is called only once a Terragrunt unit is checked.
+    """
     commits = cache(find_commits)
 
     def check(document: DesiredUnit) -> tuple[CurrentDirectory, ...]:

@@ -6,18 +6,15 @@ Suppose that a commit removes three units, and that the run has --allow-teardown
     app     uses `db`
     db
 
-`DeletionCoordinator.decide_and_apply` asks a `TeardownDecider` about each unit in that order, and applies each answer
-before it
-asks about the next unit:
+`decide_and_apply` asks a `TeardownDecider` about each unit in that order, and applies each answer before it asks about
+the next unit:
 
-1. `smoke` gets the status RELEASE. Its records are deleted from the *ledger*, the run's copy of nyl's state.
-2. `app` is READY, because `smoke` is gone.
+1. `smoke` gets the status RELEASE. Its records are deleted from the *ledger*, the run's working copy of nyl's state.
+2. `app` is READY for its teardown, because `smoke` is gone.
 3. `db` is BEHIND, because it waits for `app`.
 
-The decisions are kept in `record`, from which the report is made. This module starts no teardown. A plan stops here,
-after `dry_run`. A run passes the `DeletionCoordinator` to a `TeardownAgenda`, which tears down `app`, calls
-`unblock_producers`,
-and asks about `db` again with `decide_and_apply_one`.
+The decisions are kept in `record`, from which the report is made. The coordinator starts no teardown itself. Once its
+caller has torn down `app`, `unblock_producers` returns `db`, and `decide_and_apply_one` finds `db` READY.
 """
 
 from collections.abc import Mapping, Set
@@ -41,14 +38,6 @@ _NEEDS_NO_TEARDOWN = (
     TeardownStatus.PROTECTS_PRODUCERS,  # The unit keeps its resources and its record, which protects its producers.
 )
 
-_Unfinished = dict[str, frozenset[str]]
-"""Unit -> the unfinished teardowns for which its producers must wait: its own, or else those of its consumers.
-
-A teardown is *unfinished* if it has started and continues in a later run, for example once Argo CD has removed the
-unit's workloads. While that of `app` is unfinished, `app` and `db` both map to `{"app"}`, so that a producer of `db`
-can report which teardown it waits for.
-"""
-
 
 class DeletionCoordinator:
     """The leaving units of one run, and the latest decision on each. With `only`, all other units are left alone."""
@@ -63,29 +52,46 @@ class DeletionCoordinator:
         self.decider = TeardownDecider(removals, checks, ledger)
         self._only = only
         self._protection = Protection(removals, checks, ledger, producers={}, effects={})
-        """Which units use the leaving ones. Each `decide_and_apply` builds it again, because executions change that."""
+        """Which units use the leaving ones, and in `graph`, which wait for which. `decide_and_apply` rebuilds it."""
 
     def decide_and_apply(self) -> Mapping[str, TeardownDecision]:
         """Decide on every leaving unit, and retain or release those that need no teardown. Return all decisions."""
         leaving = self.removals.leaving_units(self.ledger).keys()
         if not leaving:
             return self.record.decisions
-        # A killed run may have started a consumer, whose resources must protect its producers.
+        # If a killed run had started `app`, then `app` may have resources that use `db`. Recover that record first.
         self.ledger.import_remaining_results()
         self._protection = self._find_protection(leaving)
-        unfinished: _Unfinished = {}
         for name in self._protection.consumers_first:
             if name not in leaving:
                 continue
-            needs_no_teardown = self._decide_and_apply(name, unfinished)
+            needs_no_teardown = self.decide_and_apply_one(name)
             if needs_no_teardown:
                 self._protection.graph.leaving.remove(name)  # Its producers do not wait for it.
         return self.record.decisions
 
     def decide_and_apply_one(self, name: str) -> bool:
-        """Decide on one unit again, after `decide_and_apply`. Return whether it turned out to need no teardown."""
-        # `unfinished` only explains a wait in the report, and the run's last `decide_and_apply` finds it again.
-        return self._decide_and_apply(name, unfinished={})
+        """Decide on a unit, record the decision and apply its edits. Return whether the unit needs no teardown.
+
+        This uses the dependencies that the last `decide_and_apply` found.
+        """
+        document = self.ledger.desired_of(name)
+        assert document is not None
+        graph = self._protection.graph
+        consumers = graph.wait(name)
+        if self._continues_in_later_run(name):
+            graph.note_unfinished(name)
+        if not self._is_in_scope(name):
+            graph.pass_on_unfinished(name)  # This run leaves the unit alone, but its producers still wait for it.
+            return False
+
+        unit = LeavingUnit(document, self._check_effect(document), consumers, graph.unfinished_before(name))
+        decided = self._decide(unit)
+        if decided.decision.status is TeardownStatus.WAITING:  # for a consumer's teardown, until a later run
+            graph.pass_on_unfinished(name)
+        self._record(unit, decided)
+        self.ledger.apply(decided.edits)
+        return decided.decision.status in _NEEDS_NO_TEARDOWN
 
     def unblock_producers(self, name: str) -> list[str]:
         """Note that a unit was torn down or needs no teardown. Return the producers that waited only for it."""
@@ -117,7 +123,7 @@ class DeletionCoordinator:
         return DeletionResults(self.ledger, self.removals, self.record, outcome)
 
     def _find_protection(self, leaving: Set[str]) -> Protection:
-        declared = self.checks.declared_producers()
+        declared = self.checks.declared_consumers.producers()
         producers = current_producers(self.ledger, declared, leaving, self.checks.other_environments.with_uid)
         documents = self.ledger.documents
         effects = {name: self._check_effect(documents[name]) for name in leaving}
@@ -135,8 +141,8 @@ class DeletionCoordinator:
             return effect
         sharing = preview.check_sharing(document)
         if sharing.doubt is not None:
-            # The script may also have resources of its own, which a release would leave behind. `doubt` is the error
-            # with which `preview.read` later refuses its teardown, and the report needs it even if that never starts.
+            # The script may also have resources of its own, which a release would leave behind. It gets an error
+            # instead, which is kept now because the run may end before the script's turn.
             self.record.doubtful[document.unit.name] = sharing.doubt
             return effect
         if sharing.release_warning is None:
@@ -144,31 +150,9 @@ class DeletionCoordinator:
         preview.warn(sharing.release_warning)
         return LeavingEffect.RELEASE
 
-    def _decide_and_apply(self, name: str, unfinished: _Unfinished) -> bool:
-        """Decide on a unit, record the decision and apply its edits. Return whether the unit needs no teardown."""
-        document = self.ledger.desired_of(name)
-        assert document is not None
-        # The graph remembers that the unit waits for these consumers, so that `unblock_producers` finds it afterwards.
-        consumers = self._protection.graph.wait(name)
-        awaited = _unfinished_among(consumers, unfinished)
-        if self._is_unfinished(name):
-            unfinished[name] = frozenset({name})
-        if not self._is_in_scope(name):
-            # This run leaves the unit alone, but its producers must still wait for it.
-            unfinished.setdefault(name, awaited)
-            return False
-
-        unit = LeavingUnit(document, self._check_effect(document), consumers, awaited)
-        decided = self._decide(unit)
-        if decided.decision.status is TeardownStatus.WAITING:
-            unfinished.setdefault(name, awaited)
-        self._record(unit, decided)
-        self.ledger.apply(decided.edits)
-        return decided.decision.status in _NEEDS_NO_TEARDOWN
-
     def _decide(self, unit: LeavingUnit) -> DecidedUnit:
-        # The agenda records an error if it cannot start a READY teardown, for example because its deployed commit is
-        # gone. The decider does not check that, and would call the unit READY again.
+        # If this run has already failed to start the teardown, for example because the unit's deployed commit is
+        # gone, keep that error. The decider does not load files, and would call the unit READY again.
         earlier_error = self.record.errors.get(unit.document.unit.name)
         if earlier_error is not None:
             return DecidedUnit(broken_decision(earlier_error))
@@ -187,10 +171,11 @@ class DeletionCoordinator:
         if decided.error is not None:
             record.errors[name] = decided.error
 
-        # `decide` does not look for remaining consumers, so it must not undo a refusal by `check_consumers`.
+        # If `check_consumers` has found that `prod/app` uses `db`, keep that refusal. `decide` does not look there.
         previous = record.decisions.get(name)
         was_in_use = previous is not None and previous.status is TeardownStatus.HAS_DEPENDENTS
-        if not (was_in_use and status in READY_OR_UNAPPROVED):
+        keeps_refusal = was_in_use and status in READY_OR_UNAPPROVED
+        if not keeps_refusal:
             record.decisions[name] = decided.decision
 
         if status is TeardownStatus.RETAIN:
@@ -203,14 +188,7 @@ class DeletionCoordinator:
     def _is_in_scope(self, name: str) -> bool:
         return self._only is None or name in self._only
 
-    def _is_unfinished(self, name: str) -> bool:
+    def _continues_in_later_run(self, name: str) -> bool:
+        """Return whether a unit's teardown has started and waits, for example for Argo CD to remove its workloads."""
         observed = self.ledger.observed_of(name)
         return observed is not None and observed.teardown is not None
-
-
-def _unfinished_among(consumers: frozenset[str], unfinished: _Unfinished) -> frozenset[str]:
-    """Return the unfinished teardowns for which a unit with these consumers must wait."""
-    found = set[str]()
-    for consumer in consumers:
-        found.update(unfinished.get(consumer, ()))
-    return frozenset(found)

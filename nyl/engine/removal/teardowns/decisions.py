@@ -1,27 +1,14 @@
 """Decide whether one leaving unit is torn down, retained or released, or why it must wait.
 
-`TeardownDecider` returns its results, and changes neither the ledger nor the report. Its caller asks three questions
-about a unit such as `db`, in this order:
+Suppose that a commit removes `db`. `TeardownDecider` answers three questions about it, in this order:
 
-1. `effect_of`: what does leaving do to `db`? It is torn down, retained as a tombstone, or released.
-2. `decide`: may that happen now? It gathers the facts for the rule `decide_teardown`, which returns a status.
-3. `check_consumers`: does a remaining unit still use `db`? This fetches the states of other environments, so it is
-   asked only about a teardown that is READY or lacks nothing but an approval.
+1. `effect_of`: what does leaving do to `db`? Its *effect* is a teardown, a tombstone or a release.
+2. `decide`: may that happen now? The answer is a status, such as READY, or UNPERMITTED without --allow-teardown.
+3. `check_consumers`: does a unit that stays, such as `prod/app`, still use `db`? This fetches the states of other
+   environments, so it is asked only about a teardown that lacks nothing, or only an approval.
 
-    READY               The teardown may start.
-    RETAIN, RELEASE     The unit needs no teardown. The result has the edits that retain or release it.
-    HELD                The unit is held.
-    UNPERMITTED         It needs --allow-teardown.
-    UNREADY             It would leave resources behind, so it needs --allow-incomplete.
-    UNAPPROVED          It needs an approval, is outside the reviewed plan, or waits for a newer commit.
-    UNREQUESTED         It needs `nyl teardown --unit`, because it may delete another unit's resources: it is a script
-                        that never succeeded, or appears to have been renamed. An interrupted teardown needs that too.
-    FAILED, UNCERTAIN   It needs `nyl recover`, because its last attempt is not safe to repeat.
-    BEHIND              A leaving consumer must go first.
-    WAITING             That consumer's teardown has started, and continues in a later run.
-    HAS_DEPENDENTS      A consumer remains, or keeps its resources in `nyl teardown --all`.
-    PROTECTS_PRODUCERS  The unit is such a consumer, and stays recorded so that no later run destroys its producers.
-    BROKEN              An error prevents the teardown: the driver is missing, or Terragrunt excludes the unit.
+The decider reads the *ledger*, the run's working copy of nyl's state, and never changes it. If `db` is to be retained
+or released, the answer includes the `Edits` that do so.
 """
 
 from collections.abc import Set
@@ -52,6 +39,7 @@ from nyl.project.templating.units import approval_policy
 from nyl.state.model.documents import DesiredUnit
 
 _MAY_START_IN_THIS_RUN = (*READY_OR_UNAPPROVED, TeardownStatus.BEHIND)
+"""The statuses of a teardown that is permitted, lacks only an approval, or waits only for its consumers' deletions."""
 
 
 class LeavingUnit(Struct, frozen=True):
@@ -79,7 +67,7 @@ class ConsumerCheck(Struct, frozen=True):
     """Whether the remaining consumers let a teardown start, and what the report says about them."""
 
     refusal: TeardownDecision | None = None
-    """HAS_DEPENDENTS, or None if the teardown may start."""
+    """The decision with the status HAS_DEPENDENTS, or None if the teardown may start."""
     is_used_elsewhere: bool = False
     """Whether the refusal is for a consumer that stays in another environment. Only --allow-dependents helps then."""
     overridden_consumers: tuple[str, ...] = ()
@@ -111,7 +99,10 @@ class TeardownDecider:
         return not may_exist(document, self._ledger.observed_of(document.unit.name))
 
     def decide(self, unit: LeavingUnit, protection: Protection) -> DecidedUnit:
-        """Decide on a unit. `protection` has the dependencies among all recorded units."""
+        """Return a unit's status. An error, such as a missing driver, makes it BROKEN and is not raised.
+
+        `protection` knows which recorded units use which.
+        """
         document = unit.document
         name = document.unit.name
         facts = self._facts(unit, protection)
@@ -125,13 +116,14 @@ class TeardownDecider:
         if decision.status is TeardownStatus.RETAIN:
             return DecidedUnit(decision, Edits({name: mark_retained(document)}))
         if decision.status is TeardownStatus.RELEASE:
-            # A consumer with Retain may use a producer through this unit, and must still protect it afterwards.
+            # Suppose that `data` has Retain, and uses `server` only through this unit. Once this unit is released,
+            # nothing would link the two, so record `server` as a producer of `data`.
             updated_consumers = protection.pass_on_producers(document)
             return DecidedUnit(decision, Edits(updated_consumers, removed=(name,)))
         return DecidedUnit(decision)
 
     def check_exclusions(self, document: DesiredUnit) -> tuple[CurrentDirectory, ...]:
-        """Raise NylError if Terragrunt excludes a unit. Otherwise return its current directories, read only once."""
+        """Raise NylError if Terragrunt excludes a unit from `destroy`. Otherwise return the directories read."""
         name = document.unit.name
         if name not in self._directories:
             self._directories[name] = self._checks.check_exclusions(document)
@@ -146,13 +138,12 @@ class TeardownDecider:
             return ConsumerCheck()
         other_environments = self._checks.other_environments
         local = protection.local_consumers(document)
-        foreign = protection.consumers_elsewhere(document)
-        # The state lists the recorded consumers. Add those whose files in the source refer to the unit.
-        consumers = with_readers((*local, *foreign), protection.readers(document))
+        elsewhere = protection.consumers_elsewhere(document)
+        # Those two come from nyl's states. Add the declared units whose files refer to the unit.
+        consumers = with_readers((*local, *elsewhere), protection.readers(document))
         if consumers and not self._checks.permissions.allow_dependents:
-            has_remaining = any(map(other_environments.remains, foreign))
             refusal = block_for_dependents(decision, document, consumers)
-            return ConsumerCheck(refusal, is_used_elsewhere=has_remaining)
+            return ConsumerCheck(refusal, is_used_elsewhere=any(map(other_environments.remains, elsewhere)))
         overridden = tuple(map(str, consumers)) if decision.status is TeardownStatus.READY else ()
         return ConsumerCheck(overridden_consumers=overridden, previews=other_environments.previews(document.unit.name))
 
@@ -161,6 +152,10 @@ class TeardownDecider:
         document = unit.document
         name = document.unit.name
         observed = self._ledger.observed_of(name)
+        recorded_kind = (document.unit.api_version, document.unit.kind)
+        # A script that never succeeded may name someone else's resources, so a person must request its teardown. A
+        # preview has no such person.
+        needs_request = not self._removals.drivers.is_preview and is_unproven(document, observed)
         return TeardownFacts(
             document,
             observed,
@@ -169,12 +164,10 @@ class TeardownDecider:
             consumers=tuple(sorted(unit.leaving_consumers)),
             waiting=tuple(sorted(unit.unfinished_teardowns)),
             policy=approval_policy(document.resolved_spec),
-            # If this run has planned the teardown and got another digest than the approved one, this is that digest.
             unapproved_digest=self._ledger.unapproved_digests.get(name),
             review=self._review(unit),
-            declared=self._removals.declared_kinds.get(name) == (document.unit.api_version, document.unit.kind),
-            # A script that never succeeded is torn down only on request, but a preview has no operator to request it.
-            unproven=not self._removals.drivers.is_preview and is_unproven(document, observed),
+            declared=self._removals.declared_kinds.get(name) == recorded_kind,
+            unproven=needs_request,
             protected_producers=protection.protectors.producers_of.get(name, ()),
             retained_consumers=protection.protectors.retained_consumers_of.get(name, ()),
         )

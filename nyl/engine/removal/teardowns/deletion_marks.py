@@ -1,14 +1,18 @@
-"""Read from a unit's desired document whether the unit is being deleted, and what will remain of it.
+"""Read from a unit's desired document in nyl's state whether the unit is being deleted, and what will remain of it.
 
-If a commit removes `db`, which has Retain, `db` becomes a tombstone that keeps its resources. A unit with neither
-Retain nor a teardown, such as a migration, is normally released. It becomes a *receipt-only* tombstone in two cases:
+When a commit removes `db`, a run *marks* it: the document's `lifecycle` becomes DELETING, and its `deletion` says why.
+What remains afterwards depends on the unit:
 
-* A hotfix branched off before the unit was added. No commit has removed the unit, so a later one may declare it again.
-* The unit has `forwardOnly`, which makes a rollback skip it. nyl needs the receipt to recognize an older commit.
+    The unit has            What remains
+    Retain                  a tombstone, whose resources are kept
+    only a teardown         nothing
+    neither, as `migrate`   normally nothing, but sometimes a *receipt-only* tombstone, which has no resources
 
-`declared_kinds` and `declared_kinds` map unit names to a `Kind`, which is `(api_version, kind)`. `declared_kinds` has
-the units that the
-environment selects. `drivers.tears_down` returns whether a unit's driver supports a teardown.
+`migrate` keeps its receipt if it has `forwardOnly`, or if it is only missing from a hotfix that branched off before it
+was added. The receipt stops it from running a second time.
+
+`declared_kinds` maps the name of each declared unit to its `(api_version, kind)`. `drivers.tears_down` returns whether
+a unit has a teardown.
 """
 
 from collections.abc import Mapping
@@ -37,7 +41,8 @@ def is_marked_for_deletion(document: DesiredUnit, declared_kinds: Mapping[str, K
 def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None, drivers: RecordedDrivers) -> bool:
     """Return whether `nyl teardown --all` has marked a unit, but keeps its resources.
 
-    That applies to a unit with Retain, and to a tombstone with resources. `stored` is the document before this run.
+    That applies to a unit with Retain, and to one that was a tombstone with resources. The mark has overwritten the
+    tombstone, so pass the document from before this run as `stored`.
     """
     if document.deletion is None or document.deletion.reason is not _TEARDOWN_ALL:
         return False

@@ -1,12 +1,16 @@
-"""Collect what a run did with the units that leave its environment, or that a person tears down.
+"""Collect the results of a run's deletions, for its report and for the summary in its transition commit.
 
 Suppose that a commit removes `db`. After the teardown, nyl's state has no document of `db`, but the run must still
-report it. `DeletionResults` therefore has a field for each of the run's steps. A plan and `nyl status` get it from a
-dry run.
+report it. `DeletionResults` therefore keeps what each of the run's steps produced:
 
-1. `removals`: the run marks `db` as leaving. If `db` is *undeployed* (its `uid` is None), the run drops it instead.
-2. `record`: the run copies the unit's documents, and makes the *decision* to tear it down, retain it or release it.
+1. `removals`: the run *marks* `db`, by recording in its desired document that it is being deleted. If `db` is
+   *undeployed*, because it never ran or was torn down before, the run deletes that document instead.
+2. `record`: the run copies the documents of `db`, and makes the *decision* to tear it down, retain it, release it or
+   wait.
 3. `outcome`: the run executes the teardown.
+
+A plan and `nyl status` take only the first two steps. A *dead run* is an earlier one that was killed before it recorded
+its results, which this run has recovered.
 """
 
 from collections.abc import Iterator
@@ -34,24 +38,24 @@ class DeletionResults(Struct, frozen=True, dict=True):
     """The results of each step of a run's deletions."""
 
     ledger: Ledger
-    """The state before the run (`snapshot`), the run's changes, and those of dead runs (`takeover`)."""
+    """The run's working copy of nyl's state. `snapshot` is the state before the run, and `takeover` has dead runs."""
     removals: RemovalFindings
     record: TeardownRecord
     outcome: RunOutcome
 
     @property
     def marks(self) -> Marks:
-        """The units that left or returned. `marks.kinds` maps a unit to its `(api_version, kind)`."""
+        """The result of step 1. `marks.declared_kinds` maps each declared unit to its `(api_version, kind)`."""
         return self.removals.marks
 
     def decided(self) -> Iterator[str]:
-        """Yield the units that have a decision, like `db`, except held units that the environment still selects."""
+        """Yield the units that have a decision, like `db`. A held unit is left out while it is still declared."""
         for name, decision in self.record.decisions.items():
             if decision.status is not TeardownStatus.HELD or not self.is_declared(name):
                 yield name
 
     def tombstones_and_holds(self) -> Iterator[tuple[str, DesiredUnit]]:
-        """Yield the unselected units that stay in the state without a decision: tombstones and undeployed held ones."""
+        """Yield the undeclared units that stay in the state without a decision: tombstones and undeployed held ones."""
         for name, document in sorted(self.ledger.documents.items()):
             if name in self.record.decisions or self.is_declared(name):
                 continue
@@ -68,7 +72,7 @@ class DeletionResults(Struct, frozen=True, dict=True):
         return self.marks.having(LifecycleChange.RELEASED)
 
     def is_declared(self, name: str) -> bool:
-        """Return whether the environment selects a unit with this name."""
+        """Return whether the source commit declares a unit with this name, of any kind."""
         return name in self.marks.declared_kinds
 
     def has_just_left(self, name: str) -> bool:
@@ -76,7 +80,7 @@ class DeletionResults(Struct, frozen=True, dict=True):
         return name in self.marks.transitions
 
     def never_ran(self, name: str) -> bool:
-        """Return whether step 2 skipped a teardown, because the unit was recorded with a uid but never started."""
+        """Return whether a unit needed no teardown, because it was recorded for an execution that never started."""
         return name in self.record.never_ran
 
     def is_torn_down_although_declared(self, name: str) -> bool:
@@ -101,12 +105,13 @@ class DeletionResults(Struct, frozen=True, dict=True):
         return self.record.decisions[name].reason
 
     def _held_document(self, name: str) -> DesiredUnit | None:
+        """Return a held unit's document, with the removal or the change of kind that the hold delays."""
         document = self.ledger.desired_of(name)
         declared_kind = self.marks.declared_kinds.get(name)
         if document is None or declared_kind == (document.unit.api_version, document.unit.kind):
             return document
-        # The unit was removed or changed its kind. Record that in a copy, from which `describe_held_unit` reads it.
-        return with_pending(document, HeldDeclaration(self.removals.facts.source_commit, declared_kind, key=None))
+        delayed_change = HeldDeclaration(self.removals.facts.source_commit, declared_kind, key=None)
+        return with_pending(document, delayed_change)
 
     def kind_of(self, name: str) -> str:
         """Return a unit's kind. If the run deleted its desired document, use the one from before step 1 or the run."""

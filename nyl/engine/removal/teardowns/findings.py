@@ -1,7 +1,10 @@
-"""Describe which units leave an environment in one run.
+"""Describe which units leave an environment in one run, and what is known about them.
 
-A reconcile finds them by comparing the source commit with nyl's state, and `nyl teardown` takes them from its
-arguments. Both then pass a `RemovalFindings` to `DeletionCoordinator`, which decides what happens to each unit.
+Suppose that nyl's state has `db`, but the source commit no longer declares it. A reconcile *marks* `db`, by recording
+in its desired document that it is being deleted. It also finds out whether `db` was only renamed, or is missing because
+of a rollback. `RemovalFindings` carries those answers to the decision on the teardown.
+
+`nyl teardown --unit db` compares no source commit with the state, so it sets only the first three fields.
 """
 
 from collections.abc import Mapping, Set
@@ -26,15 +29,11 @@ class RemovalFindings(Struct, frozen=True):
     facts: RunFacts
     """The run's ID, environment and source commit."""
     drivers: RecordedDrivers
+    """Tells whether a unit in nyl's state has a teardown, and whether that is safe to repeat."""
     declared_kinds: Mapping[str, Kind]
-    """The ownership set, with each unit's kind. `nyl teardown` renders no source, and takes it from nyl's state."""
+    """Declared unit -> its `(api_version, kind)`. For `nyl teardown`, these are the units of the last reconcile."""
     marks: Marks = Marks(declared_kinds={})
-    """The units that left or returned in the source commit.
-
-    For `nyl teardown`, even `marks.declared_kinds` is empty. Reports omit a held unit that is in
-    `marks.declared_kinds`, because it is
-    reported as a declared unit, but `nyl teardown` has no such rows.
-    """
+    """The units that this run has marked, or has unmarked because they are declared again."""
     deletes: bool = True
     """False in a run with --unit, which restores returning units but deletes none."""
     similar_units: Mapping[str, SimilarUnit] = {}
@@ -45,7 +44,7 @@ class RemovalFindings(Struct, frozen=True):
     """About the units that are retained although their deletion policy is Teardown."""
 
     def leaving_units(self, ledger: Ledger) -> dict[str, DesiredUnit]:
-        """Return the units that this run may still tear down, retain or release, with their desired documents."""
+        """Return the marked units that are still in the `ledger`, the run's working copy of nyl's state."""
         if not self.deletes:
             return {}
         documents = ledger.documents.items()

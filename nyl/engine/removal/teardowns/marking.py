@@ -1,16 +1,16 @@
 """Decide how to mark the units that leave an environment.
 
-A *mark* is the field `deletion` of a unit's desired document in nyl's state. It records why the unit is being deleted,
-and whether it is to be torn down or keeps its resources. The teardown itself comes later, possibly in another run.
+Suppose that a commit deletes the declaration of `db`. `decide_marks` gives `db` a *mark*: the field `deletion` of its
+desired document in nyl's state. The mark records why `db` is being deleted, and whether it is to be torn down or keeps
+its resources. The teardown itself comes later, possibly in another run. If a commit declares `db` again before then,
+`decide_marks` removes the mark.
 
-* Suppose that a commit deletes the declaration of `db`. `decide_marks` marks `db`, and removes that mark if a later
-  commit declares `db` again in time.
-* `nyl teardown --unit db` marks `db` with `mark_for_request`, even if it is still declared.
+If the commit has only renamed `db` to `store`, without `movedFrom`, `store` is its *twin*: another unit that appears to
+have the same resources. The mark then names `store`, and --allow-teardown skips `db`.
 
-Both only read the *ledger*, the run's copy of nyl's state. The caller applies the result.
+`nyl teardown --unit db` marks `db` with `mark_for_request`, even if it is still declared.
 
-Suppose instead that `db` was renamed to `database` without `movedFrom`. `database` is then a *look-alike* of `db`. If
-they also share their resources, the mark names `database` as the *successor*, and --allow-teardown skips `db`.
+Both functions read the *ledger*, the run's working copy of nyl's state, and return the changes without applying them.
 """
 
 from collections.abc import Mapping
@@ -45,7 +45,7 @@ class Marks(Struct, frozen=True):
     """The units that leave an environment or return to it."""
 
     declared_kinds: Mapping[str, Kind]
-    """The ownership set that the state was compared with, with each unit's declared kind."""
+    """The declared units that the state was compared with, and the `(api_version, kind)` of each."""
     transitions: Mapping[str, LifecycleTransition] = {}
     """Unit -> its change, such as from active to deleting, and its new document."""
     before: Mapping[str, DesiredUnit] = {}
@@ -66,10 +66,10 @@ def decide_marks(
     *,
     deletes: bool,
 ) -> Marks:
-    """Mark the recorded units that have left the ownership set `declared_kinds`, and unmark those that have returned.
+    """Mark the recorded units that are not in `declared_kinds`, and unmark those that are declared again.
 
-    In a run with --unit, `deletes` is false, because such a run must not start deleting other units. It still unmarks
-    the units that have returned.
+    `similar_units` maps `db` to a declared unit that resembles it, which may be its twin. With `deletes=False`, as in a
+    run with --unit, no unit is marked, but the returning units are still unmarked.
     """
     transitions: dict[str, LifecycleTransition] = {}
     before: dict[str, DesiredUnit] = {}
@@ -79,9 +79,9 @@ def decide_marks(
         is_declared = declared_kind == (document.unit.api_version, document.unit.kind)
         effect = LeavingEffect.TEARDOWN  # `decide_lifecycle` ignores the effect of a declared unit.
         if not is_declared:
-            with_newest_policy = drivers.with_policy(document)
-            if with_newest_policy != document and not ledger.is_held(name):
-                document = with_newest_policy
+            updated = drivers.with_newest_policy(document)
+            if updated != document and not ledger.is_held(name):
+                document = updated
                 edited[name] = document
             # A script is torn down with its last successful spec, because a failed spec may name the wrong resources.
             document = for_teardown(document, ledger.observed_of(name))
@@ -99,14 +99,14 @@ def decide_marks(
 
 
 def _twin_address(similar_unit: SimilarUnit | None) -> str | None:
-    # A unit that is merely similar causes a warning, but must not stop the teardown.
+    # A unit that only resembles `db`, without having its resources, causes a warning but does not stop the teardown.
     if similar_unit is None or not similar_unit.shares_resources:
         return None
     return similar_unit.address
 
 
 def _cleared_conditions(ledger: Ledger, transitions: Mapping[str, LifecycleTransition]) -> dict[str, Checkpoint]:
-    """Return the results of the returning units without the condition of a teardown.
+    """Return a checkpoint for each returning unit that has a teardown's condition, with that condition cleared.
 
     Earlier versions of nyl recorded a refused teardown as a condition, which would make such a unit run again.
     """
@@ -122,27 +122,26 @@ def _cleared_conditions(ledger: Ledger, transitions: Mapping[str, LifecycleTrans
 
 
 def mark_for_request(
-    ledger: Ledger, name: str, options: TeardownOptions, drivers: RecordedDrivers, successor: SimilarUnit | None
+    ledger: Ledger, name: str, options: TeardownOptions, drivers: RecordedDrivers, twin: SimilarUnit | None
 ) -> DesiredUnit:
     """Return a unit's document, marked for `nyl teardown`.
 
-    The mark normally includes a *request*, which records who ran the command and lets the teardown proceed. Without a
-    request, the unit waits for `nyl teardown --unit`.
+    The mark normally includes a *request*, which records who ran the command and lets the teardown proceed. --all
+    leaves the request out if the teardown may destroy another unit's resources, so that a person must name the unit
+    with --unit:
 
-    --all leaves the request out if the teardown may destroy another unit's resources:
-
-    * The unit is a script that never succeeded.
-    * Another unit, its `successor`, has the same resources. Without --all, `successor` is always None.
+    * The unit has a `twin` that stays. Pass None if it has none, and always without --all.
+    * The unit is a script that never succeeded, perhaps because its resource already existed.
     """
     recorded = ledger.desired_of(name)
     assert recorded is not None
     observed = ledger.observed_of(name)
-    document = for_teardown(drivers.with_policy(recorded), observed)
+    document = for_teardown(drivers.with_newest_policy(recorded), observed)
     # Ignore any earlier mark, because `leaving_effect` would only repeat the effect that the mark records.
     effect = drivers.leaving_effect(replace(document, deletion=None))
-    if successor is not None:
+    if twin is not None:
         as_if_removed = decide_lifecycle(document, declared_kind=None, effect=effect)
-        marked = with_twin(as_if_removed, successor.address).document
+        marked = with_twin(as_if_removed, twin.address).document
         return marked or document  # If the unit is not deployed, there is nothing to mark.
     requested = with_teardown_request(document, options, effect)
     # A preview has no operator to request the teardown of a script that never succeeded.

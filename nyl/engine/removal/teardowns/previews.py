@@ -1,15 +1,17 @@
-"""Tear down a preview's units, without deleting the resources of a *declared* environment, such as `dev`.
+"""Tear down a preview's units, without deleting the resources of a permanent environment such as `dev`.
 
-Suppose that `db` is a Command in the preview `pr-7`. It succeeded at commit A, and then failed halfway
-at commit B, which changed its `teardown`. Both may have created resources, and no operator cleans up after a preview.
-`db` therefore has two *candidates* for a teardown: its *recorded* document, from A, and the *failed attempt* B.
+Suppose that `db` is a Command in the preview `pr-7`. It succeeded at commit A, and then failed halfway at commit B,
+which changed its `teardown`. Both may have created resources, and no operator cleans up after a preview. `db` therefore
+has two *candidates* for a teardown, and nyl runs both: the *recorded* document from A, and the *failed attempt* from B.
 
-A candidate without claims is skipped if `dev` runs that Command too, because nyl cannot know what a script deletes.
-`nyl preview up` refuses such a Command, but `dev` may have started to run it since, and older releases allowed it. If
-the removal must leave nothing behind, the unit is *doubtful*: nyl keeps it, and reports an error. Otherwise the unit is
-*shared*, and is released.
+Now suppose that `dev` runs `db` too. nyl cannot know what a script deletes, so it skips each candidate that has no
+claims. If that leaves nothing to run, the result depends on the command:
 
-A unit of any other kind has a single teardown.
+* If the command must leave nothing behind, as `nyl preview down` must, `db` stays recorded and fails with an error. nyl
+  calls it *doubtful*, because `pr-7` may have resources of its own.
+* Otherwise, `db` is released with a warning.
+
+A unit of any other kind has one teardown, which runs as it does outside a preview.
 """
 
 from collections.abc import Callable, Mapping, Sequence, Set
@@ -55,12 +57,12 @@ class _LoadedCandidate(Struct, frozen=True):
 
 
 class Sharing(Struct, frozen=True):
-    """Whether a unit shares its resources with a declared environment. If both fields are None, it is torn down."""
+    """What to do with a unit that may share its resources. With neither field, it is torn down."""
 
     release_warning: Diagnostic | None = None
-    """Set if the unit is shared, and must therefore be released."""
+    """Set if the unit must be released instead."""
     doubt: NylError | None = None
-    """Set if the unit is doubtful, or cannot be checked."""
+    """Set if the unit is doubtful, or cannot be checked. It is then neither torn down nor released."""
 
 
 class PreviewTeardowns(Struct, frozen=True, dict=True):
@@ -79,9 +81,9 @@ class PreviewTeardowns(Struct, frozen=True, dict=True):
     This repairs a broken teardown. The declaration may be wrong too, so it is not stored in the state.
     """
     rerun_if_incomplete: CommandLine | None
-    """The running command, such as `nyl preview down`, if it must leave no resources behind.
+    """The command that the user should repeat after a doubtful unit's error, such as `nyl preview down`.
 
-    An error's fix tells the user to repeat this command. With None, no unit is doubtful.
+    It is None if the running command may leave resources behind, in which case no unit is doubtful.
     """
     _candidates: dict[str, list[_LoadedCandidate]] = {}
     _leftovers: dict[str, list[str]] = {}
@@ -90,7 +92,7 @@ class PreviewTeardowns(Struct, frozen=True, dict=True):
     def check_sharing(self, document: DesiredUnit) -> Sharing:
         """Find out whether a Command's teardown may delete others' resources. `document` is its recorded one."""
         name = document.unit.name
-        if not traits_of(document.unit).tears_down_last_success:
+        if not _is_command(document):
             return Sharing()
         try:
             reason = self._shared_reason(self.corrected.get(name, document), recorded=document)
@@ -118,7 +120,7 @@ class PreviewTeardowns(Struct, frozen=True, dict=True):
             name = recorded.unit.name
             try:
                 found[name] = self._load(self.corrected.get(name, recorded), recorded=recorded)
-                if traits_of(recorded.unit).tears_down_last_success:
+                if _is_command(recorded):
                     self._candidates[name] = self._load_candidates(recorded)
             except NylError as error:
                 found[name] = error
@@ -137,7 +139,7 @@ class PreviewTeardowns(Struct, frozen=True, dict=True):
         The next candidate runs after a failure, but not after an uncertain or unfinished teardown.
         """
         name = document.unit.name
-        if not traits_of(document.unit).tears_down_last_success:
+        if not _is_command(document):
             return self.executor.tear_down(unit, unit.document, receipt, order, allowed)
         candidates = self._candidates[name]
         leftovers = self._leftovers.get(name, [])
@@ -219,27 +221,27 @@ class PreviewTeardowns(Struct, frozen=True, dict=True):
         """Return why a candidate may delete another environment's resources. `recorded` is the unit's document."""
         if reason := self._shared_reason(candidate, recorded):
             return reason
-        # An attempt often fails because it names a resource that already exists.
+        # B may have failed because it named someone else's resource, which its changed teardown would then delete.
         is_changed = teardown_inputs(candidate.resolved_spec) != teardown_inputs(recorded.resolved_spec)
         if is_changed and "claims" not in candidate.spec:
             return "that commit failed, changed the teardown and has no `claims`"
         return None
 
     def _shared_reason(self, candidate: DesiredUnit, recorded: DesiredUnit) -> str | None:
-        """Return a reason if a candidate has no claims, and a declared environment runs it too. Raises NylError."""
-        # With claims, `ClaimGuard` refuses the teardown if a declared environment claims the same resource, even if
-        # that environment has not recorded its claim yet.
+        """Return a reason if a candidate has no claims, and another environment runs it too. Raises NylError."""
+        # A candidate with claims names its resources, so nyl compares those claims before the teardown instead.
         if "claims" in candidate.spec or "teardown" not in candidate.spec:
             return None
         names = previews.names_of(recorded)
         if owner := previews.declared_owner_of(names, candidate.resolved_spec, self._deployed_commands):
             return f"it has no `claims`, and could delete the resources of {owner}"
+        # If the state of `dev` is unreadable, fall back on whether the source declares the unit for `dev`.
         if self._unreadable_environments and (environment := self._selecting_environment(candidate, names)):
             return f"it has no `claims`, and could delete the resources of {environment}"
         return None
 
     def _selecting_environment(self, candidate: DesiredUnit, names: Set[str]) -> str | None:
-        """Return a declared environment that selects a unit in the candidate's commit or on the default branch."""
+        """Return another environment that selects a unit in the candidate's commit or on the default branch."""
         workspace = self.executor.invocation.states.workspace
         self.executor.recorded.project_directory(candidate)  # fetches the commit
         in_commit = workspace.partial_project_at(candidate.source_commit)
@@ -274,6 +276,10 @@ class PreviewTeardowns(Struct, frozen=True, dict=True):
     @property
     def _unreadable_environments(self) -> list[str]:
         return sorted(name for name, state in self._declared_states.items() if isinstance(state, NylError))
+
+
+def _is_command(document: DesiredUnit) -> bool:
+    return traits_of(document.unit).tears_down_last_success
 
 
 def _shared_warning(recorded: DesiredUnit, problem: str) -> Diagnostic:

@@ -1,20 +1,22 @@
-"""Find the units that remain after a run and still use a leaving unit, and so *protect* it from a teardown.
+"""Find the units that stay after a run and still use a leaving unit, and so *protect* it from a teardown.
 
-Suppose that `server` is leaving. The simple case is a remaining unit that depends on it directly. The use can also be
+Suppose that `server` is leaving. In the simple case, `app` stays and depends on it directly. The use can also be
 indirect, as in this chain, where tearing down `server` would destroy the data:
 
     data      has `deletionPolicy: Retain`, and depends on `ready`
     ready     is a script that waits for `server`, and has neither Retain nor a teardown
     server    has a teardown
 
-Retain makes `data` *persistent*, like a tombstone with resources. `ready` is a *pass-through* unit. It protects no
-producer itself, but `data` protects `server` through it; see `rules/removal/retention.py`.
+`data` is *persistent*: its resources outlast its removal. `ready` is a *pass-through* unit: it has no resources that
+need `server`, but `data` protects `server` through it.
 
-`local_consumers`, `consumers_elsewhere` and `readers` list the units that stop a teardown: in this environment, in
-other
-environments, and in the source. If `ready` is released first, `pass_on_producers` keeps `data` connected to `server`.
+Three methods list the units that stop the teardown of `server`:
 
-A `Protection` reads the *ledger*, the run's copy of nyl's state, and changes nothing there.
+    local_consumers       in this environment's state
+    consumers_elsewhere   in other environments
+    readers               in the source commit, if their files name its directory or read its resources
+
+A `Protection` reads the *ledger*, the run's working copy of nyl's state, and changes nothing there.
 """
 
 from collections.abc import Mapping
@@ -24,7 +26,7 @@ from nyl.engine.model.teardown_blockers import Consumer
 from nyl.engine.removal.teardowns.checks import TeardownChecks
 from nyl.engine.removal.teardowns.deletion_marks import keeps_only_receipt, may_be_recreated
 from nyl.engine.removal.teardowns.findings import RemovalFindings
-from nyl.engine.removal.teardowns.protectors import find_protectors
+from nyl.engine.removal.teardowns.protectors import RecordedDependencies, find_protectors
 from nyl.engine.rules.removal.lifecycle import is_tombstone
 from nyl.engine.rules.removal.retention import Retention
 from nyl.engine.rules.removal.teardown_order import LeavingGraph, ProducersByUnit, teardown_order
@@ -59,8 +61,9 @@ class Protection:
         """All recorded units, in the order in which they could be torn down."""
         self.graph = LeavingGraph(producers, effects.keys())
         """Each unit's `consumers`, and the units that are still `leaving`. The caller updates it as deletions end."""
-        self.protectors = find_protectors(ledger, checks, self._retention, producers, self.consumers_first, effects)
-        """The leaving units that stay recorded to protect their producers, as `data` does in `nyl teardown --all`."""
+        dependencies = RecordedDependencies(self._retention, producers, self.consumers_first)
+        self.protectors = find_protectors(ledger, checks, dependencies, effects)
+        """The leaving units whose records must stay, such as `data` and `ready` in `nyl teardown --all`."""
 
     def pass_on_producers(self, released: DesiredUnit) -> dict[str, DesiredUnit]:
         """Return the documents of a released pass-through unit's persistent consumers, with its producers added.
@@ -82,29 +85,24 @@ class Protection:
         return updated_consumers
 
     def local_consumers(self, document: DesiredUnit) -> list[Consumer]:
-        """Return the recorded units of this environment that use a unit, are not leaving, and may have resources."""
-        name = document.unit.name
-        # A unit is created again after its teardown if it is still declared, as in `nyl teardown --unit`.
+        """Return the units of this environment that stay, and whose use of a leaving unit stops its teardown."""
+        staying = self.graph.consumers[document.unit.name] - self.graph.leaving
         is_recreated = may_be_recreated(document, self._declared_kinds)
-        leaving_protectors = self.protectors.producers_of.keys()  # They leave, but keep their records.
-        found = []
-        for consumer_name in sorted(self.graph.consumers[name] - self.graph.leaving):
-            consumer = self._ledger.desired_of(consumer_name)
-            if consumer is None or not consumer.unit.uid:  # it never ran, or was removed
-                continue
-            if keeps_only_receipt(consumer, self._drivers):  # the tombstone of a pass-through unit
-                continue
-            is_protector = consumer_name in leaving_protectors
-            # `ready` stays recorded only for `data`, which is reported instead.
-            if is_protector and self._retention.is_pass_through(consumer_name):
-                continue
-            is_retained = is_tombstone(consumer) or is_protector
-            # If the unit will be created again, a consumer that is still declared waits for the new one. Letting that
-            # consumer stop the teardown would deadlock.
-            if is_recreated and not is_retained:
-                continue
-            found.append(Consumer(consumer.unit.name))
-        return found
+        return [Consumer(name) for name in sorted(staying) if self._protects(name, is_recreated=is_recreated)]
+
+    def _protects(self, name: str, *, is_recreated: bool) -> bool:
+        """Return whether a consumer stops the teardown of `server`. `is_recreated` if a new `server` follows it."""
+        consumer = self._ledger.desired_of(name)
+        if consumer is None or not consumer.unit.uid:  # It was removed, or never ran.
+            return False
+        if keeps_only_receipt(consumer, self._drivers):  # It is a tombstone without resources.
+            return False
+        if name in self.protectors.producers_of:
+            # `ready` stays recorded only for `data`, so report `data` alone.
+            return not self._retention.is_pass_through(name)
+        # After `nyl teardown --unit server`, a declared `app` is deployed again with the new `server`, so it need not
+        # keep the old one. A tombstone is never deployed again.
+        return is_tombstone(consumer) or not is_recreated
 
     def consumers_elsewhere(self, document: DesiredUnit) -> list[Consumer]:
         """Return a unit's consumers in other environments, including persistent ones behind a pass-through unit."""
@@ -125,6 +123,6 @@ class Protection:
 
         nyl derives such a dependency only while the producer is declared, so `graph` lacks it once the producer leaves.
         """
-        readers = self._checks.declared_readers(document, self._ledger.observed_of(document.unit.name))
+        readers = self._checks.declared_consumers.readers(document, self._ledger.observed_of(document.unit.name))
         leaving, dropped = self.graph.leaving, self._ledger.dropped
         return [reader for reader in readers if reader.unit not in leaving and reader.unit not in dropped]

@@ -10,7 +10,7 @@ The command keeps the resources of `data`, and therefore skips `server`. If it a
 would record the dependency, and a repeated command would destroy `server`. Both are *protectors*, and stay recorded.
 
 `ready` is a *pass-through* unit: it has no resources that need `server`, and only links `data` to it. The chain may
-also cross into another environment, whose units are *foreign*.
+also cross into another environment. Names that end in `elsewhere` refer to that case.
 """
 
 from collections.abc import Mapping, Sequence, Set
@@ -35,22 +35,26 @@ class Protectors(Struct, frozen=True):
     """Producer -> the protectors whose resources need it: `server` -> `data`. Empty with --allow-dependents."""
 
 
+class RecordedDependencies(Struct, frozen=True):
+    """How the units in one environment's state depend on each other."""
+
+    retention: Retention
+    """Has the units' documents, and tells which are pass-through units."""
+    producers: ProducersByUnit
+    """Unit -> its producers. Those of `data` include `server`, as well as `ready`."""
+    consumers_first: Sequence[str]
+    """All units, in the order in which they could be torn down."""
+
+
 def find_protectors(
-    ledger: Ledger,
-    checks: TeardownChecks,
-    retention: Retention,
-    producers: ProducersByUnit,
-    consumers_first: Sequence[str],
-    effects: Mapping[str, LeavingEffect],
+    ledger: Ledger, checks: TeardownChecks, dependencies: RecordedDependencies, effects: Mapping[str, LeavingEffect]
 ) -> Protectors:
     """Find the protectors among the leaving units.
 
-    ledger            The run's copy of nyl's state.
-    retention         Tells which recorded units are pass-through units.
-    producers         Each recorded unit's producers. Those of `data` include `server`.
-    consumers_first   All recorded units, in the order in which they could be torn down.
-    effects           The leaving units, and whether each is to be torn down, retained or released.
+    `ledger` is the run's working copy of nyl's state. `effects` has the leaving units, and says of each whether it is
+    to be torn down, retained or released.
     """
+    retention, producers = dependencies.retention, dependencies.producers
     other_environments = checks.other_environments
     allow_dependents = checks.permissions.allow_dependents
     documents = retention.recorded
@@ -66,18 +70,19 @@ def find_protectors(
     for name in retained - torn_down:
         local_links |= pass_through & retention.reachable_via_pass_through(name, producers)
 
-    # Both groups also protect a foreign `server`, which its environment could tear down once they are released.
+    # If `server` is in another environment, that one could tear it down once both groups are released.
     producers_elsewhere = {}
     if not allow_dependents:
         for name in retained | local_links:
             producers_elsewhere[name] = other_environments.producers(documents[name], ledger.observed_of(name))
 
-    # Third, the pass-through units that link a foreign `data` to a `server` in this environment.
+    # Third, the pass-through units that link a `data` in another environment to a `server` in this one.
     links_elsewhere = _links_to_consumers_elsewhere(other_environments, retention, producers, pass_through, torn_down)
 
-    # A candidate stays only if one of its producers is to be torn down, is foreign, or has to stay itself.
+    # A candidate stays only if one of its producers is to be torn down, is elsewhere, or has to stay itself.
     candidates = (retained | local_links | links_elsewhere) - torn_down
-    producers_of = protecting_units(producers, reversed(consumers_first), candidates, torn_down, producers_elsewhere)
+    producers_first = reversed(dependencies.consumers_first)
+    producers_of = protecting_units(producers, producers_first, candidates, torn_down, producers_elsewhere)
     if allow_dependents:
         return Protectors(producers_of, retained_consumers_of={})
     with_resources = {name: each for name, each in producers_of.items() if not retention.is_pass_through(name)}
@@ -91,10 +96,10 @@ def _links_to_consumers_elsewhere(
     pass_through: Set[str],
     torn_down: Set[str],
 ) -> set[str]:
-    """Return the pass-through units between a foreign unit that keeps its resources and a unit in `torn_down`.
+    """Return the pass-through units that link `prod/data`, which keeps its resources, to a unit in `torn_down`.
 
-    When a pass-through unit is released, its producers are normally added to its consumers' records. This run lacks
-    the other environment's lease, and cannot update a consumer there, so these units must stay recorded.
+    If `data` were in this environment, nyl would record `server` as its producer, and release `ready`. This run lacks
+    the lease of `prod` and cannot change its state, so `ready` must stay recorded.
     """
     found: set[str] = set()
     for name in pass_through:

@@ -1,4 +1,9 @@
-"""Collect what a run decided and did for each leaving unit, for its report and its transition commit."""
+"""Collect what a run decided and did for each leaving unit, for its report and its transition commit.
+
+Suppose that a commit removes `db`, which has Retain, and `cache`, which is torn down. nyl's state then has nothing
+about `cache`. The `TeardownRecord` keeps the decision on both units and their last documents, and lists `db` in
+`retained`. The run fills it in as it goes.
+"""
 
 from msgspec import Struct, field
 
@@ -14,7 +19,9 @@ class TeardownRecord(Struct):
     """A run's decisions and results, by unit name."""
 
     decisions: dict[str, TeardownDecision] = {}
+    """Whether each deletion proceeds, or why it waits. Consumers come before their producers."""
     effects: dict[str, LeavingEffect] = {}
+    """Whether each unit is to be torn down, retained or released."""
     documents: dict[str, DesiredUnit] = {}
     """Each decided unit's last document, kept after its removal."""
     retained: dict[str, object] = {}
@@ -28,14 +35,15 @@ class TeardownRecord(Struct):
     confirmed: dict[str, str] = {}
     """Unit -> how the wait for its resources to disappear ended, such as by an operator's confirmation."""
     errors: dict[str, NylError] = {}
+    """Unit -> the error that prevents its teardown, such as a missing driver."""
     doubtful: dict[str, NylError] = {}
-    """A preview's script that is neither torn down nor released -> its error; see `previews.py`."""
+    """A preview's script -> its error, if nyl cannot tell whether its resources are the preview's or those of `dev`."""
     used_elsewhere: set[str] = field(default_factory=set)
-    """Units with a consumer that stays in another environment. Their warning suggests --allow-dependents."""
+    """Units with a consumer that stays in another environment. Only --allow-dependents tears them down."""
     never_ran: set[str] = field(default_factory=set)
-    """Units that were dropped without a teardown."""
+    """Units that needed no teardown, because none of their executions ever started."""
     observed: dict[str, ObservedUnit | None] = {}
-    """Each decided unit's last observed document, which may have been imported from a dead run."""
+    """Each decided unit's last observed document, which may have been recovered from a killed run."""
     previews: dict[str, tuple[str, ...]] = {}
     """Unit whose teardown may start -> the previews that use it."""
 
@@ -44,7 +52,11 @@ class TeardownRecord(Struct):
         return tuple(name for name, decision in self.decisions.items() if decision.status is status)
 
     def report_doubtful(self) -> None:
-        """Report all doubtful scripts, even those behind a consumer, because the suggested option releases them all."""
+        """Copy `doubtful` to `errors`, including the scripts whose teardown was never tried because of a consumer.
+
+        The errors advise --allow-incomplete, which releases all of those scripts, so the user must see each of them
+        first.
+        """
         self.errors.update(self.doubtful)
 
     def effect_of(self, drivers: RecordedDrivers, document: DesiredUnit) -> LeavingEffect:

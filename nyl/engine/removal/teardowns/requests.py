@@ -1,13 +1,14 @@
-"""Set up a requested teardown, in the same way for `nyl teardown` and for its plan.
+"""Set up the teardown that a person requests with `nyl teardown`, in the same way for the command and for its plan.
 
 For `nyl teardown -e dev --unit db`, the caller takes these steps:
 
 1. `requested_units` checks that nyl's state has `db`.
-2. `requested_removals` looks in the source for reasons not to destroy it, and `checks_for_request` collects the rest.
-3. `decide_requests` returns the edits that mark `db` for its teardown, which the caller applies to the ledger.
-4. With --all instead of --unit, `hold_undeployed_units` returns the edits that hold the units that never ran.
+2. `requested_removals` describes the leaving units. With --all, it reads from the source which ones must be kept.
+3. `checks_for_request` collects the options and lookups that can stop a teardown.
+4. `decide_requests` returns the edits that record the *request* in the desired document of `db`.
+5. With --all, `hold_undeployed_units` returns the edits that hold the units that never ran.
 
-A `DeletionCoordinator` then decides whether each teardown may start.
+Each step reads the *ledger*, the run's working copy of nyl's state, and the caller applies the edits to it.
 """
 
 from collections.abc import Set
@@ -24,7 +25,7 @@ from nyl.engine.prepare.history.recorded_units import RecordedUnits
 from nyl.engine.prepare.states.states import States
 from nyl.engine.removal.consumers.other_environments import OtherEnvironments
 from nyl.engine.removal.evidence.requested_checks import commits_for_exclusions, find_protected_units
-from nyl.engine.removal.teardowns.checks import TeardownChecks, exclusion_check
+from nyl.engine.removal.teardowns.checks import NoDeclaredConsumers, TeardownChecks, exclusion_check
 from nyl.engine.removal.teardowns.findings import RemovalFindings, recorded_drivers
 from nyl.engine.removal.teardowns.marking import mark_for_request
 from nyl.engine.removal.teardowns.runner import TeardownRunner
@@ -59,9 +60,9 @@ def requested_removals(
     declared_kinds = declared_kinds_in(ledger.documents)
     if not options.everything:
         return RemovalFindings(facts, drivers, declared_kinds)
-    # --all skips `db` if it has Retain, or if it is a script that shares its resources with a unit that stays.
+    # --all skips `db` if it has Retain, or if it is a script with a *twin*: one that stays, and has the same resources.
     protected = find_protected_units(workspace, environment, ledger, drivers, recorded.source_commit)
-    # Treat those scripts as no longer declared, because the teardown of a removed script stops for shared resources.
+    # Only a removed script's teardown stops for a twin, so treat these scripts as no longer declared.
     declared_kinds = {name: kind for name, kind in declared_kinds.items() if name not in protected.twins}
     return RemovalFindings(
         facts, replace(drivers, policies=protected.policies), declared_kinds, similar_units=protected.twins
@@ -83,21 +84,22 @@ def checks_for_request(
         permissions=permissions,
         review=None,  # The command has neither --plan nor a source commit that a newer one could supersede.
         other_environments=OtherEnvironments(states, environment.name, environments, is_dry_run=runner is None),
-        # The project is not rendered, so only nyl's state shows the consumers in this environment.
-        declared_producers=dict,
-        declared_readers=lambda _document, _observed: (),
+        declared_consumers=NoDeclaredConsumers(),
         check_exclusions=exclusion_check(workspace, environment, find_commits),
         preview=runner.preview if runner else None,
     )
 
 
 def decide_requests(removals: RemovalFindings, ledger: Ledger, units: Set[str], options: TeardownOptions) -> Edits:
-    """Return the edits that mark the recorded ones among `units`. Raises NYL-TEARDOWN-UNSUPPORTED."""
+    """Return the edits that record a request for each of `units` that is in the state.
+
+    Raises NYL-TEARDOWN-UNSUPPORTED if a unit would be torn down but has no teardown.
+    """
     edited = {}
     for name in sorted(units & ledger.documents.keys()):
         document = mark_for_request(ledger, name, options, removals.drivers, removals.similar_units.get(name))
         needs_teardown = document.deletion is not None and document.deletion.intent is DeletionIntent.TEARDOWN
-        # A request overrides the deletion policy, so it would even send a unit without a teardown to its driver.
+        # --unit asks for a teardown whatever the deletion policy is, even of a unit that has none.
         if needs_teardown and not removals.drivers.tears_down(document):
             raise _unsupported(ledger.snapshot.environment, name, document.unit.kind)
         if document != ledger.desired_of(name):  # A repeated request writes nothing.
@@ -113,7 +115,7 @@ def hold_undeployed_units(ledger: Ledger, requested: TeardownRequested) -> Edits
     hold = Hold(requested.by, requested.at, requested.reason)
     unknown_kinds = DeclaredKinds(record.source_commit, kinds={})  # The state has only the names of these units.
     held = {}
-    for name in record.ownership:
+    for name in record.ownership:  # the units that the last reconcile declared
         is_deleted_by_this_run = name in ledger.dropped
         if ledger.desired_of(name) is None and not is_deleted_by_this_run:
             held[name] = hold_unrecorded_unit(ledger.snapshot.environment, name, hold, unknown_kinds)

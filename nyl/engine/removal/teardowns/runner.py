@@ -1,4 +1,9 @@
-"""Connect a run's teardowns to its executor, which calls the drivers. A plan has no runner."""
+"""Connect a run's teardowns to its executor, which calls the drivers.
+
+To tear down `db`, a run loads the files that `db` was deployed with, checks that no other unit claims its resources,
+and calls its driver. A `TeardownRunner` has those operations. In a preview, `PreviewTeardowns` does the loading and the
+call, because it also cleans up after a script's failed attempts. A plan runs no teardown, and has no runner.
+"""
 
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
@@ -48,7 +53,11 @@ def teardown_runner(
     rerun_if_incomplete: CommandLine | None,
     corrected: Mapping[str, DesiredUnit] | None = None,
 ) -> TeardownRunner:
-    """Return a run's runner. The last two arguments apply only to a preview; see `PreviewTeardowns`."""
+    """Return the runner for a run whose working copy of nyl's state is `ledger`.
+
+    The last two arguments apply only to a preview. `rerun_if_incomplete` is the running command if it must leave no
+    resources behind. `corrected` has the declarations from --source, which replace the recorded teardowns.
+    """
     find_claims = ClaimFinder(executor, removals.facts.source_commit)
     if not removals.drivers.is_preview:
         return TeardownRunner(executor.recorded.read, executor.tear_down, executor.claims, find_claims, preview=None)

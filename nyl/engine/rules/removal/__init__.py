@@ -1,4 +1,5 @@
-"""What happens to a removed unit?
+"""Decide what happens to a unit that a commit removes, without reading Git or running a driver.
 
-Start at `lifecycle.py`, which marks it. `teardown.py` decides whether its teardown may start.
+If a commit removes `db`, `lifecycle.py` marks it as being deleted, and `teardown.py` decides whether its teardown may
+start. Start at `lifecycle.py`.
 """

@@ -1,13 +1,15 @@
-"""Decide whether a removed unit is torn down, retained or released, and how an interrupted unit recovers.
+"""Decide whether a removed unit is torn down, retained or released, from its deletion policy and its driver.
 
 Suppose that one commit gives `db` the `deletionPolicy` Retain, and the next deletes its file. If the environment
 skipped the first commit, nyl's state still has the default policy, Teardown. The policy therefore comes from the unit's
 newest declarations in the source history. There can be several, because each merged branch can have its own.
 
-1. `decide_policy` reduces their policies to one.
-2. `RecordedDrivers.leaving_effect` combines that policy with what the unit's driver can do.
+1. `decide_policy` reduces their policies to one, here Retain.
+2. `RecordedDrivers.with_policy` writes that policy into the unit's desired document.
+3. `RecordedDrivers.leaving_effect` combines it with what the unit's driver can do. Here, `db` becomes a tombstone.
 
-`RecordedDrivers` also asks a unit's driver for its `RecoveryPolicy`. Otherwise, "policy" means the deletion policy.
+`RecordedDrivers` also tells whether a unit's failed or interrupted work is safe to repeat, which is its
+`RecoveryPolicy`.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -29,36 +31,37 @@ from nyl.units.registry import INSTALL_DRIVER, missing_driver_message
 
 _FIELD = "deletionPolicy"
 
+type PolicyOrUnknown = DeletionPolicy | None
+"""A deletion policy, or None if it is unknown because its declaration cannot be rendered."""
+
 
 def decide_policy(
-    newest: Mapping[str, DeletionPolicy | None],
-    recorded: Sequence[tuple[str, DeletionPolicy | None]],
+    newest: Mapping[str, PolicyOrUnknown],
+    recorded: Sequence[tuple[str, PolicyOrUnknown]],
     teardown_supersedes: Callable[[str, str], bool],
-) -> DeletionPolicy | None:
-    """Return a unit's deletion policy, or None if it depends on a declaration that cannot be rendered.
+) -> PolicyOrUnknown:
+    """Return a unit's deletion policy. Retain wins over an unknown policy, and that wins over Teardown.
 
     `newest` has the policies of the newest declarations, by commit. `recorded` has the `(commit, policy)` pairs from
-    nyl's state. A Retain in either applies, unless a Teardown in `newest` supersedes it.
-
-    `teardown_supersedes(R, T)` returns whether someone changed the Retain at commit R to the Teardown at commit T:
+    nyl's state. A Retain or an unknown policy is ignored if someone has since changed it to a Teardown in `newest`.
+    `teardown_supersedes(R, T)` returns whether that is so for the policy at commit R and the Teardown at commit T:
 
         T descends from R                 yes
         R descends from T                 no, because the Retain is newer, as in a rollback to T
         R and T are on separate branches  only if the unit already had Retain where the branches forked
-
-    A policy is None if its declaration cannot be rendered. It might be Retain, so it too applies unless superseded.
     """
     teardown_commits = [commit for commit, policy in newest.items() if policy is DeletionPolicy.TEARDOWN]
-    policies_in_force = set[DeletionPolicy | None]()
+    in_force = set[PolicyOrUnknown]()
     for commit, policy in (*newest.items(), *recorded):
         if policy is DeletionPolicy.TEARDOWN:
             continue
         is_superseded = any(teardown_supersedes(commit, later) for later in teardown_commits)
         if not is_superseded:
-            policies_in_force.add(policy)
-    if DeletionPolicy.RETAIN in policies_in_force:
+            in_force.add(policy)
+    if DeletionPolicy.RETAIN in in_force:
         return DeletionPolicy.RETAIN
-    return None if policies_in_force else DeletionPolicy.TEARDOWN
+    is_unknown = None in in_force
+    return None if is_unknown else DeletionPolicy.TEARDOWN
 
 
 class RecordedDrivers(Struct, frozen=True):
@@ -71,12 +74,14 @@ class RecordedDrivers(Struct, frozen=True):
     is_preview: bool = False
     """In a preview, every unit counts as safe to repeat (`RecoveryPolicy.CONVERGE`), regardless of its driver."""
 
-    def with_policy(self, document: DesiredUnit, policy: DeletionPolicy | None = None) -> DesiredUnit:
-        """Return the document with its deletion policy set to `policy`, or by default to its entry in `policies`."""
-        policy = policy or self.policies.get(document.unit.uid or "")
-        if policy is None:
-            return document
+    def with_policy(self, document: DesiredUnit, policy: DeletionPolicy) -> DesiredUnit:
+        """Return the document with this deletion policy, unless it is too late to change it (`can_change_policy`)."""
         return _replace_policy(document, policy, tears_down=self.tears_down(document))
+
+    def with_newest_policy(self, document: DesiredUnit) -> DesiredUnit:
+        """Return the document with the unit's policy from `policies`, or unchanged if that has none for it."""
+        uid = document.unit.uid or ""
+        return self.with_policy(document, self.policies[uid]) if uid in self.policies else document
 
     def tears_down(self, document: DesiredUnit) -> bool:
         """Return whether the unit's driver is able to tear it down. A missing driver is assumed to be able."""
@@ -85,7 +90,7 @@ class RecordedDrivers(Struct, frozen=True):
 
     def leaving_effect(self, document: DesiredUnit) -> LeavingEffect:
         """Return whether a leaving unit is torn down, kept as a tombstone, or released."""
-        document = self.with_policy(document)
+        document = self.with_newest_policy(document)
         has_retain = policy_of(document.resolved_spec) is DeletionPolicy.RETAIN
         deletion = document.deletion
         if deletion is None:
@@ -94,7 +99,7 @@ class RecordedDrivers(Struct, frozen=True):
             destroys_resources = deletion.intent is DeletionIntent.TEARDOWN
         if destroys_resources:
             return LeavingEffect.TEARDOWN
-        # If the whole environment is torn down (DECOMMISSION), no tombstone is recorded, even for a unit with Retain.
+        # In `nyl teardown --all` (DECOMMISSION), no tombstone is recorded, even for a unit with Retain.
         if deletion is not None and deletion.reason is DeletionReason.DECOMMISSION:
             return LeavingEffect.RELEASE
         if has_retain:
@@ -173,7 +178,11 @@ def spared_since(document: DesiredUnit) -> str | None:
 
 
 def can_change_policy(document: DesiredUnit) -> bool:
-    """Return whether a new declaration can still change a recorded unit's deletion policy."""
+    """Return whether a new declaration can still change a recorded unit's deletion policy.
+
+    It is too late if the unit is not deployed, if its teardown was requested or has started, or if it is a tombstone.
+    The exception is a tombstone that a hotfix has only spared.
+    """
     state_without_hold = document.hold.before if document.hold else document.lifecycle
     is_permanent_tombstone = state_without_hold is LifecycleState.RETAINED and spared_since(document) is None
     has_incarnation = document.unit.uid is not None  # A unit has no uid if it has never run, or was torn down.

@@ -1,16 +1,23 @@
-"""Change a recorded unit's lifecycle state as it leaves or rejoins the ownership set.
+"""Change a unit's desired document in nyl's state as the unit leaves its environment or returns to it.
 
-Suppose that a commit deletes the file of `cache`. `decide_lifecycle` changes its state from ACTIVE to DELETING, and
-back if the file is restored before the teardown starts. The other functions record or query a deletion's progress.
+Suppose that a commit deletes the file of `cache`. `decide_lifecycle` changes its `lifecycle` from ACTIVE to DELETING,
+and back if the file is restored before the teardown starts. There are four values:
 
-A unit's `lifecycle` is one of:
-
-    ACTIVE    in the ownership set. Becomes DELETING if it leaves or changes its kind, or through `nyl teardown`.
-    DELETING  `document.deletion` says why. Ends with the deletion of its record, or becomes RETAINED.
+    ACTIVE    declared. Becomes DELETING if it is removed or changes its kind, or through `nyl teardown`.
+    DELETING  `document.deletion` says why. Ends with the deletion of the document, or becomes RETAINED.
     RETAINED  a tombstone. Becomes ACTIVE if it is declared again with the same kind.
-    HELD      frozen in one of the other states, which `document.hold.before` stores.
+    HELD      stopped in one of the other three, which `document.hold.before` stores.
 
-See docs/operations/teardown.md. `teardown.py` decides whether a teardown may start.
+The other functions read or change `document.deletion`, which has these fields:
+
+    reason       OMISSION or KIND_CHANGE after a commit. After `nyl teardown`: REPLACE for a declared unit, TEARDOWN
+                 for any other, and DECOMMISSION with --all.
+    intent       whether the resources are to be torn down or retained
+    requested    who ran `nyl teardown`, if anyone did
+    teardown     PENDING, or IN_PROGRESS once the driver was started
+    interrupted  whether the run was cancelled or killed during the teardown
+    hold         whether the unit is to be held after its teardown
+    successor    the unit's twin; see `with_twin`
 """
 
 from collections.abc import Mapping
@@ -49,23 +56,23 @@ class LifecycleChange(Enum):
 
     KEPT = "kept"
     LEFT = "left"
-    """The unit left the ownership set; its deletion begins."""
+    """The unit is no longer declared; its deletion begins."""
     KIND_CHANGED = "kind-changed"
     """The name is now declared with another kind; its deletion begins."""
     TWIN_CHANGED = "twin-changed"
-    """The unit is still being deleted, but `with_twin` has changed which unit appears to replace it."""
+    """The unit is still being deleted, but `with_twin` has changed which unit appears to have its resources."""
     RETURNED = "returned"
     """The unit is declared again before its teardown started."""
     ADOPTED = "adopted"
     """A tombstone is declared again."""
     DROPPED = "dropped"
-    """The unit left without an incarnation (no uid), so its record is deleted."""
+    """The unit left while it was not deployed (it has no uid), so its record is deleted."""
     RELEASED = "released"
     """Another kind replaces a tombstone. Its record is deleted and its resources are kept."""
 
 
 RETURNS = frozenset({LifecycleChange.RETURNED, LifecycleChange.ADOPTED})
-"""Changes that need no deletion work."""
+"""The changes in which a unit becomes active again."""
 
 
 class LifecycleTransition(Struct, frozen=True):
@@ -76,9 +83,10 @@ class LifecycleTransition(Struct, frozen=True):
 
 
 def decide_lifecycle(document: DesiredUnit, declared_kind: Kind | None, effect: LeavingEffect) -> LifecycleTransition:
-    """Return a recorded unit's lifecycle transition.
+    """Return how a recorded unit's document must change to match the source commit.
 
-    `declared_kind` is None outside the ownership set. `effect` is what happens to the resources if the unit leaves.
+    `declared_kind` is None if the commit does not declare the unit. `effect` says whether the unit is torn down,
+    retained or released if it leaves.
     """
     is_declared = declared_kind is not None
     is_same_kind = declared_kind == (document.unit.api_version, document.unit.kind)
@@ -98,10 +106,12 @@ def _decide_active(
 ) -> LifecycleTransition:
     # A unit that was never created, or was torn down, has nothing to delete. It can change its kind, and is forgotten
     # if it leaves.
-    has_incarnation = document.unit.uid is not None
-    if is_same_kind or (is_declared and not has_incarnation):
+    is_deployed = document.unit.uid is not None
+    if is_same_kind:
         return LifecycleTransition(LifecycleChange.KEPT, document)
-    if not has_incarnation:
+    if not is_deployed and is_declared:
+        return LifecycleTransition(LifecycleChange.KEPT, document)
+    if not is_deployed:
         return LifecycleTransition(LifecycleChange.DROPPED, None)
     if is_declared:
         deleting = mark_deleting(document, DeletionReason.KIND_CHANGE, effect)
@@ -163,24 +173,28 @@ def is_decommissioned(document: DesiredUnit) -> bool:
     return document.deletion is not None and document.deletion.reason is DeletionReason.DECOMMISSION
 
 
-def with_twin(transition: LifecycleTransition, successor: str | None) -> LifecycleTransition:
-    """Add a *successor* to a transition: a declared unit that appears to manage the leaving unit's resources.
+def with_twin(transition: LifecycleTransition, twin: str | None) -> LifecycleTransition:
+    """Store or clear a leaving unit's *twin*: a declared unit that appears to have the same resources.
 
     Suppose that `db` is renamed to `store` without `movedFrom`. The teardown of `db` would destroy the resources of
     `store`, so --allow-teardown skips it. The name is stored, because later runs cannot detect that `store` was new.
     """
     document = transition.document
-    if document is None or document.lifecycle is not LifecycleState.DELETING or is_requested_or_started(document):
+    if document is None or document.lifecycle is not LifecycleState.DELETING:
         return transition
-    if document.deletion is None or document.deletion.successor == successor:
+    if is_requested_or_started(document):  # A twin no longer stops this teardown.
+        return transition
+    if document.deletion is None or document.deletion.successor == twin:
         return transition
     change = LifecycleChange.TWIN_CHANGED if transition.change is LifecycleChange.KEPT else transition.change
-    return LifecycleTransition(change, replace(document, deletion=replace(document.deletion, successor=successor)))
+    return LifecycleTransition(change, replace(document, deletion=replace(document.deletion, successor=twin)))
 
 
 def twin_of(document: DesiredUnit) -> str | None:
-    """Return the recorded successor, unless the teardown was requested or has started anyway."""
-    return document.deletion.successor if document.deletion and not is_requested_or_started(document) else None
+    """Return the twin that `with_twin` stored, unless the teardown was requested or has started anyway."""
+    if document.deletion is None or is_requested_or_started(document):
+        return None
+    return document.deletion.successor
 
 
 def mark_in_progress(document: DesiredUnit) -> DesiredUnit:
@@ -241,7 +255,7 @@ def without_teardown(document: DesiredUnit) -> DesiredUnit:
         restored = mark_active(document)
     else:
         # `nyl teardown` was run on a tombstone, so it becomes one again. `mark_active` only serves to clear `hold` and
-        # `twin` (a Command's counterpart of a successor), which `mark_retained` would keep.
+        # `twin`, which `mark_retained` would keep.
         restored = mark_retained(mark_active(document), document.spared_since)
     return apply_hold(restored, document.hold) if document.hold else restored
 
@@ -270,10 +284,13 @@ def mark_retained(document: DesiredUnit, spared_since: str | None = None) -> Des
 
 
 def after_removal(document: DesiredUnit | None) -> DesiredUnit | None:
-    """Return the held document that remains after the teardown of a held unit or with --hold, or None."""
+    """Return the document that remains after a unit's teardown, or None if nyl forgets the unit.
+
+    A document remains only to keep a hold, so that no run creates the unit again.
+    """
     if document is None:
         return None
-    if document.hold is not None:  # A dead run tore the unit down before it could see the hold.
+    if document.hold is not None:  # Someone held the unit while a run, since killed, was tearing it down.
         return held_without_incarnation(document, document.hold)
     deletion = document.deletion
     if deletion is None or deletion.requested is None or not deletion.hold:
@@ -313,7 +330,7 @@ def is_recorded_as_declared(document: DesiredUnit) -> bool:
 
 
 def declared_kinds_in(recorded: Mapping[str, DesiredUnit]) -> dict[str, Kind]:
-    """Derive the ownership set and its kinds from recorded documents."""
+    """Return the units that nyl's state records as declared, with their kinds."""
     return {
         name: (doc.unit.api_version, doc.unit.kind) for name, doc in recorded.items() if is_recorded_as_declared(doc)
     }

@@ -1,10 +1,19 @@
 """Find a removed unit's newest *declarations*, its YAML documents in the source history.
 
-They decide whether its resources are kept, even if the environment never deployed them. `find_lineage` has three steps:
+Suppose that an environment deployed `db` at commit A, and now deploys C:
 
-    A  declares `db`                      1. `_search_back` starts at C, and stops here.
-    B  has `store` with `movedFrom: db`   2. `_follow_forward` follows the unit to its newest declaration.
-    C  deletes `store`                    3. `_disappearances` finds the removal, the pair (B, C).
+    A  declares `db`
+    B  renames it to `store` with `movedFrom: db`, and adds `deletionPolicy: Retain`
+    C  deletes `store`
+
+The Retain must apply, although the environment never deployed B. `find_lineage` finds it in three steps:
+
+1. `_search_back` starts at the *tip*, C. It stops at A, where the environment *selects* `db`: its selector matches the
+   labels of a declaration with that name.
+2. `_follow_forward` follows the unit through the rename, to its newest declaration in B.
+3. `_disappearances` finds the removal, the pair (B, C).
+
+With merges, each branch is searched in this way, and can have its own newest declaration.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -29,6 +38,12 @@ class Declaration(Struct, frozen=True):
     enabled: bool = True
 
 
+type _Parents = Mapping[str, Sequence[str]]
+"""Commit -> its parents. The tip comes first, and every commit comes before its parents."""
+type _DeclarationsAt = Callable[[str], Sequence[Declaration]]
+"""Returns a commit's declarations of the unit's kind."""
+
+
 class Lineage(Struct, frozen=True):
     """The result of searching a commit's history for a unit."""
 
@@ -40,13 +55,10 @@ class Lineage(Struct, frozen=True):
     """The commits without parents at which a branch of the search ended without finding a declaration."""
 
 
-def find_lineage(
-    unit: str, graph: Mapping[str, Sequence[str]], declared: Callable[[str], Sequence[Declaration]]
-) -> Lineage:
+def find_lineage(unit: str, graph: _Parents, declared: _DeclarationsAt) -> Lineage:
     """Search a history for a unit's newest declarations.
 
-    `graph` maps commits to their parents, children first. `declared` returns a commit's documents of the unit's kind.
-    It is called only for the commits since the environment last selected the unit, and their parents.
+    `declared` is called only for the commits since the environment last selected the unit, and their parents.
     """
     tip = next(iter(graph))
     searched, last_selected = _search_back(unit, graph, declared)
@@ -68,9 +80,7 @@ def selected_declaration(unit: str, declarations: Iterable[Declaration]) -> Decl
     return _safest(each for each in declarations if each.selected and each.name == unit)
 
 
-def _search_back(
-    unit: str, graph: Mapping[str, Sequence[str]], declared: Callable[[str], Sequence[Declaration]]
-) -> tuple[list[str], dict[str, Declaration]]:
+def _search_back(unit: str, graph: _Parents, declared: _DeclarationsAt) -> tuple[list[str], dict[str, Declaration]]:
     """Go back from the tip until each branch reaches a commit at which the environment selects the unit.
 
     Return the visited commits, children first, and the declarations at which the search stopped.
@@ -97,8 +107,8 @@ def _search_back(
 
 def _follow_forward(
     unit: str,
-    graph: Mapping[str, Sequence[str]],
-    declared: Callable[[str], Sequence[Declaration]],
+    graph: _Parents,
+    declared: _DeclarationsAt,
     searched: Sequence[str],
     last_selected: Mapping[str, Declaration],
 ) -> dict[str, Declaration]:
@@ -126,7 +136,7 @@ def _continuation(
     previous = list[Declaration]()
     other_units = list[Declaration]()
     for parent, documents in parents.items():
-        # `_search_back` skips the ancestors of a declaration, so `found` can lack a parent that selects the unit.
+        # A parent that is also the ancestor of another declaration was not searched, so it is missing from `found`.
         own = found.get(parent) or selected_declaration(unit, documents)
         if own is not None:
             previous.append(own)
@@ -141,8 +151,9 @@ def _is_same_unit(new: Declaration, old: Declaration, other_units: Iterable[Decl
     if new == old:
         return True
     if new.name != old.name:
-        # A rename is doubtful if the environment does not select the new name.
-        return old.name in new.moved_from and (new.selected or new.policy is DeletionPolicy.RETAIN)
+        is_renamed = old.name in new.moved_from
+        is_doubtful = not new.selected  # The new name may be that of another environment's unit.
+        return is_renamed and (not is_doubtful or new.policy is DeletionPolicy.RETAIN)
     # dev and prod can each have a document named `db`. If dev's is deleted, prod's must not count as its continuation.
     # `new` is taken for such a namesake if it has the namesake's labels or file.
     namesakes = [other for other in other_units if other.name == new.name]
@@ -155,7 +166,7 @@ def _is_same_unit(new: Declaration, old: Declaration, other_units: Iterable[Decl
 
 
 def _disappearances(
-    tip: str, graph: Mapping[str, Sequence[str]], searched: Iterable[str], found: Mapping[str, Declaration]
+    tip: str, graph: _Parents, searched: Iterable[str], found: Mapping[str, Declaration]
 ) -> list[tuple[str, str]]:
     """Return the pairs (parent, child) nearest to the tip in which the parent has the unit and the child lacks it."""
     reached = {tip}

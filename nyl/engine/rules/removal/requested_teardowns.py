@@ -1,14 +1,15 @@
-"""Record the request of `nyl teardown` in a unit's desired state.
+"""Record the *request* of `nyl teardown` in a unit's desired document: who asked for the teardown, when and why.
 
-For `nyl teardown --unit db`, `with_teardown_request` gives `db` a `Deletion` with the person's name and reason:
+For `nyl teardown --unit db`, `with_teardown_request` gives `db` a `Deletion` that contains the request:
 
     Option             Deletion's reason   After the teardown
     --unit, declared   REPLACE             the next run creates the unit again, unless --hold is given
     --unit, removed    TEARDOWN            the unit is forgotten, unless --hold is given
     --all              DECOMMISSION        the units that are still declared are held
 
-Any later run carries out a recorded request, even without --allow-teardown. If the teardown of `db` is rejected now,
-it must not start unexpectedly once it is unblocked. So the caller drops the requests that `rejected_teardowns` lists.
+Any later run carries out a recorded request, even without --allow-teardown. Suppose that `app` still uses `db`, so the
+teardown is rejected. If the request stayed, `db` would be destroyed weeks later, when someone removes `app`.
+`rejected_teardowns` therefore lists the requests that must not be stored.
 """
 
 from collections.abc import Iterable, Mapping, Set
@@ -69,9 +70,12 @@ def without_unproven_request(before: DesiredUnit, requested: DesiredUnit, observ
     who names the unit may request that. The unit stays marked for deletion, so that no run executes it again.
     """
     deletion = requested.deletion
-    if deletion is None or deletion.intent is not DeletionIntent.TEARDOWN or is_requested_or_started(before):
+    if deletion is None or deletion.intent is not DeletionIntent.TEARDOWN:
         return requested
-    if not may_exist(before, observed) or not is_unproven(before, observed):
+    if is_requested_or_started(before):  # --all did not add this request.
+        return requested
+    ran_without_success = may_exist(before, observed) and is_unproven(before, observed)
+    if not ran_without_success:
         return requested
     return replace(requested, deletion=replace(deletion, requested=None))
 
@@ -115,7 +119,8 @@ def _with_waiting_producers(units: Set[str], decisions: Mapping[str, TeardownDec
 
 def _with_hold_only(document: DesiredUnit, options: TeardownOptions) -> DesiredUnit:
     """Apply --hold or --all to a unit that has no uid, because it never ran or is already torn down."""
-    if not (options.hold or options.everything) or document.lifecycle is LifecycleState.HELD:
+    wants_hold = options.hold or options.everything
+    if not wants_hold or document.lifecycle is LifecycleState.HELD:
         return document
     request = options.requested
     return replace(document, lifecycle=LifecycleState.HELD, hold=Hold(request.by, request.at, request.reason))
@@ -129,7 +134,8 @@ def _requested_deletion(document: DesiredUnit, options: TeardownOptions, effect:
     would_be_recreated = is_declared or kind_changed
     # `Deletion.hold` does not hold the unit now. It does so after the teardown, so that no run creates the unit again.
     was_to_be_held = previous is not None and previous.hold
-    hold_afterwards = (options.everything and would_be_recreated) or options.hold or was_to_be_held
+    is_held_by_all = options.everything and would_be_recreated
+    hold_afterwards = is_held_by_all or options.hold or was_to_be_held
 
     if previous is not None and previous.intent is DeletionIntent.TEARDOWN:
         return _with_repeated_request(previous, options.requested, hold=hold_afterwards)

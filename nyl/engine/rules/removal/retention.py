@@ -1,8 +1,13 @@
-"""Find the producers that a persistent unit uses via pass-through units.
+"""Find the producers that a unit with retained resources uses indirectly, and that must therefore not be torn down.
 
-Suppose that `data` has `deletionPolicy: Retain`, which makes it persistent. It depends on `ready`, a script that waits
-for `server`. With neither a teardown nor Retain, `ready` is a pass-through unit. It protects no producer itself, but
-tearing down `server` would destroy the data.
+    data      has `deletionPolicy: Retain`, and depends on `ready`
+    ready     is a script that waits for `server`, and has neither Retain nor a teardown
+    server    has a teardown, which would destroy the data
+
+`data` is *persistent*: its resources outlast its removal. `ready` is a *pass-through* unit: it has no resources that
+need `server`, and only links `data` to it. `data` therefore counts as a consumer of `server` too.
+
+`needs` maps each unit to its direct producers, as in `{"data": {"ready"}, "ready": {"server"}, "server": set()}`.
 """
 
 from collections.abc import Mapping, Set
@@ -17,7 +22,7 @@ from nyl.state.model.documents import DesiredUnit
 
 
 class Retention(Struct, frozen=True):
-    """Classifies the recorded units of one environment."""
+    """Classifies the units in one environment's state. `drivers` tells which of them have a teardown."""
 
     recorded: Mapping[str, DesiredUnit]
     drivers: RecordedDrivers
@@ -33,9 +38,15 @@ class Retention(Struct, frozen=True):
         return declares_retain(self.recorded[name])
 
     def reachable_via_pass_through(self, name: str, edges: Mapping[str, Set[str]]) -> frozenset[str]:
-        """Return the units that `edges` lead to from a unit, directly or via a chain of pass-through units."""
-        found = reachable(name, lambda unit: edges[unit] if unit == name or self.is_pass_through(unit) else ())
-        return frozenset(found - {name})
+        """Return the units that `edges` lead to from a unit, directly or via a chain of pass-through units.
+
+        With each unit's producers as `edges`, `data` reaches `ready` and `server`, but no producer of `server`.
+        """
+
+        def next_units(unit: str) -> Set[str]:
+            return edges[unit] if unit == name or self.is_pass_through(unit) else frozenset()
+
+        return frozenset(reachable(name, next_units) - {name})
 
     def with_indirect_needs(self, needs: Mapping[str, frozenset[str]]) -> dict[str, frozenset[str]]:
         """Return `needs` in which each persistent unit also depends on the producers behind pass-through units."""
@@ -43,7 +54,10 @@ class Retention(Struct, frozen=True):
         return {**needs, **indirect}
 
     def persistent_users(self, direct_users: Set[str], needs: Mapping[str, frozenset[str]]) -> list[str]:
-        """Return the persistent units that are among `direct_users`, or depend on a pass-through unit among them."""
+        """Return the persistent units that use a producer, given the units that use it directly.
+
+        For `server`, `direct_users` is `{"ready"}`, and the result is `["data"]`.
+        """
         all_needs = self.with_indirect_needs(needs)
         pass_through = set(filter(self.is_pass_through, direct_users))
         persistent = filter(self.is_persistent, self.recorded)

@@ -3,8 +3,11 @@
 Suppose that `app` uses `db`, and a commit removes both. Until a run has --allow-teardown, `decide_teardown` returns
 UNPERMITTED for both. It then returns READY for `app`, and BEHIND for `db`, because consumers are torn down first.
 
-If `app` stays instead, it is a *dependent*: a consumer that keeps its resources. The caller then passes the decision on
-`db` to `block_for_dependents`, which prevents the teardown. See docs/operations/teardown.md.
+If `app` stays instead, it is a *dependent*: a consumer that keeps its resources. Finding dependents needs a fetch, so
+that is a second step. `block_for_dependents` then changes the decision on `db` from READY to HAS_DEPENDENTS.
+
+A teardown is *requested* if a person has run `nyl teardown` for the unit. It then needs no --allow-teardown. A `Stop`
+is the reason for a wait as the report shows it: a cause, a text, and the options that would end the wait.
 """
 
 from collections.abc import Mapping, Sequence
@@ -72,13 +75,15 @@ class TeardownStatus(Enum):
 
     HELD = "held"
     FAILED = "failed"
+    """The last teardown failed, and is not safe to repeat without `nyl recover`."""
     UNCERTAIN = "uncertain"
+    """The last execution or teardown has unknown effects, and needs `nyl recover`."""
     BROKEN = "broken"
-    """Set by the caller if the unit's driver or files are missing, a claim is rejected, or Terragrunt excludes it."""
+    """The unit's driver or files are missing, another unit claims its resources, or Terragrunt excludes it."""
 
 
 READY_OR_UNAPPROVED = (TeardownStatus.READY, TeardownStatus.UNAPPROVED)
-"""The statuses of a teardown that lacks at most an approval. The caller still has to run its own checks."""
+"""The statuses of a teardown that lacks at most an approval."""
 
 _PROCEEDS = (TeardownStatus.READY, TeardownStatus.RETAIN, TeardownStatus.RELEASE)
 _WHY_BY_DELETION_REASON = {
@@ -124,10 +129,12 @@ class TeardownDecision(Struct, frozen=True):
 
     @property
     def stop(self) -> Stop | None:
-        """Why the deletion does not proceed, if it does not."""
+        """Why the deletion does not proceed, or None if it does."""
         cause = self.cause or _CAUSE_BY_STATUS.get(self.status)
+        if cause is None:
+            return None
         awaits_options = self.status in (TeardownStatus.UNPERMITTED, TeardownStatus.UNAPPROVED)
-        return Stop(cause, self.reason, self.needed_options if awaits_options else None) if cause else None
+        return Stop(cause, self.reason, self.needed_options if awaits_options else None)
 
 
 class TeardownFacts(Struct, frozen=True):
@@ -163,7 +170,7 @@ class TeardownFacts(Struct, frozen=True):
 
 
 class TeardownPermissions(Struct, frozen=True):
-    """A command's teardown options for all units. The caller takes the arguments of `decide_teardown` from them."""
+    """A command's teardown options, for all of its units."""
 
     allow_teardown: bool = False
     allow_dependents: bool = False
@@ -185,7 +192,10 @@ def decide_teardown(
     approval: Consent | None = None,
     needs_approvals: bool = True,
 ) -> TeardownDecision:
-    """Decide whether a leaving unit's deletion may proceed. If several checks fail, report only the first."""
+    """Decide whether a leaving unit's deletion may proceed. If several checks fail, report only the first.
+
+    `approval` is the --approve option that names the unit. `needs_approvals` is false for the removal of a preview.
+    """
     if facts.held:
         return TeardownDecision(TeardownStatus.HELD)
     if facts.protected_producers:
@@ -199,11 +209,15 @@ def decide_teardown(
     if blocked:
         return blocked
 
-    # Find the options that the teardown needs. A failed review takes precedence over a missing option.
+    # Find the options that the teardown needs, so that any wait can name them.
     document = facts.document
     subject = _approval_subject(facts)
-    approval_missing = missing_approval(subject, approval, _approval_requirement(facts)) if needs_approvals else None
+    approval_missing = None
+    if needs_approvals:
+        approval_missing = missing_approval(subject, approval, _approval_requirement(facts))
     needed_options = _needed_options(facts, needs_approval=approval_missing is not None)
+
+    # The deletion may be outside the reviewed plan, or a newer commit may still need the unit.
     if review_stop := facts.review.stop:
         options_can_help = review_stop.lifted_by is not None
         return replace(_unapproved(review_stop), needed_options=needed_options if options_can_help else None)
@@ -281,7 +295,8 @@ def _needed_options(facts: TeardownFacts, *, needs_approval: bool) -> NeededOpti
         # A removal needs --allow-teardown, because a typo in an environment's selector can remove units too.
         teardown=not is_requested_or_started(facts.document),
         has_plan=facts.has_plan or facts.unapproved_digest is not None,
-        inputs_digest=incarnation_digest(facts.document),  # A workflow approves this digest if there is no plan.
+        # Without a plan there is no change digest, so a workflow approves a digest of the recorded inputs instead.
+        inputs_digest=incarnation_digest(facts.document),
     )
 
 
@@ -301,8 +316,8 @@ def _unapproved(stop: Stop) -> TeardownDecision:
 
 def _needs_request(facts: TeardownFacts) -> TeardownDecision | None:
     """Return UNREQUESTED if the teardown may delete resources that are not the unit's own, or was interrupted."""
-    if successor := twin_of(facts.document):  # such as the same unit under a new name
-        reason = f"{successor} appears to manage the same resources"
+    if twin := twin_of(facts.document):  # such as the same unit under a new name
+        reason = f"{twin} appears to manage the same resources"
         return TeardownDecision(TeardownStatus.UNREQUESTED, reason, cause=Cause.SHARED_RESOURCES)
     unit = facts.document.unit
     request = command("teardown", unit.environment, unit=unit.name)
@@ -350,13 +365,14 @@ def _needs_recovery(facts: TeardownFacts) -> TeardownDecision | None:
         return None
     has_failed = condition.state is ConditionState.FAILED
     if condition.work is Work.EXECUTION:
-        # A failed execution needs no recovery, because the teardown does not rely on it. A Command is torn down with
-        # the spec of its last success, and other kinds, such as Terraform, keep their own record of their resources.
+        # If `db` failed to deploy, its teardown is still well defined. A Command is torn down with the spec of its
+        # last success, and other kinds, such as Terraform, keep their own record of their resources.
         if has_failed:
             return None
         # An uncertain execution needs no recovery if it is safe to repeat, or a person has run `nyl teardown`.
         is_requested = facts.document.deletion is not None and facts.document.deletion.requested is not None
-        if is_requested or is_decommissioned(facts.document) or facts.recovery is RecoveryPolicy.CONVERGE:
+        has_person_decided = is_requested or is_decommissioned(facts.document)
+        if has_person_decided or facts.recovery is RecoveryPolicy.CONVERGE:
             return None
         return TeardownDecision(TeardownStatus.UNCERTAIN, condition.reason)
     # The condition is that of an earlier teardown.
@@ -369,7 +385,9 @@ def _approval_requirement(facts: TeardownFacts) -> Stop | None:
     """Return why the teardown needs an approval: a change with `nyl exec` or, until it starts, the unit's policy."""
     if repair := repair_of(facts.observed):
         return approval_stop(Cause.REPAIRED, repair_approval_reason(repair))
-    return MANUAL_APPROVAL if facts.policy is not None and not is_in_progress(facts.document) else None
+    if facts.policy is None or is_in_progress(facts.document):
+        return None
+    return MANUAL_APPROVAL
 
 
 def _ready(facts: TeardownFacts, approval: Consent | None) -> TeardownDecision:

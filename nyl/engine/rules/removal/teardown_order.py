@@ -18,10 +18,10 @@ def teardown_order(producers: ProducersByUnit) -> tuple[str, ...]:
     consumers = dependents_of(producers)
     remaining = set(producers)
     order = list[str]()
-    candidates = set(producers)
+    candidates = set(producers)  # the units that may have no consumer left
     while remaining:
         unused = sorted(name for name in candidates & remaining if not consumers[name])
-        if not unused:
+        if not unused:  # Every remaining unit has a consumer, so some are in a cycle.
             unused = [min(remaining)]
         order += unused
         remaining.difference_update(unused)
@@ -34,7 +34,12 @@ def teardown_order(producers: ProducersByUnit) -> tuple[str, ...]:
 
 
 class LeavingGraph:
-    """Tracks which leaving units wait for which while their deletions complete."""
+    """Tracks which leaving units wait for which while their deletions complete.
+
+    It also tracks the *unfinished* teardowns: those that have started and continue in a later run, as when Argo CD
+    still has to remove the workloads of `app`. If `app` uses `db` and `db` uses `net`, both then wait for that of
+    `app`.
+    """
 
     def __init__(self, producers: ProducersByUnit, leaving: Set[str]) -> None:
         self.leaving = set(leaving)
@@ -43,6 +48,7 @@ class LeavingGraph:
         self._cyclic_producers = producers if cycle_of(producers) else {}
         self._awaited: dict[str, set[str]] = {}  # unit -> the consumers that it waits for
         self._waiters: dict[str, set[str]] = {}  # the inverse
+        self._unfinished: dict[str, frozenset[str]] = {}  # unit -> the unfinished teardowns that its producers wait for
 
     def wait(self, unit: str) -> frozenset[str]:
         """Record and return the leaving units that `unit` waits for."""
@@ -51,6 +57,18 @@ class LeavingGraph:
         for consumer in consumers:
             self._waiters.setdefault(consumer, set()).add(unit)
         return consumers
+
+    def note_unfinished(self, unit: str) -> None:
+        """Record that a unit's own teardown is unfinished."""
+        self._unfinished[unit] = frozenset({unit})
+
+    def unfinished_before(self, unit: str) -> frozenset[str]:
+        """Return the unfinished teardowns that a unit waits for. Call `wait` for the unit first."""
+        return frozenset(name for consumer in self._awaited[unit] for name in self._unfinished.get(consumer, ()))
+
+    def pass_on_unfinished(self, unit: str) -> None:
+        """Make a unit's producers wait for the same unfinished teardowns, unless the unit has one of its own."""
+        self._unfinished.setdefault(unit, self.unfinished_before(unit))
 
     def complete(self, unit: str, *, removed: bool) -> list[str]:
         """Record that a unit was removed or retained, and return the units that waited only for it."""
@@ -91,20 +109,20 @@ def protecting_units(
     order: Iterable[str],
     keeping: Set[str],
     torn_down: Set[str],
-    foreign: Mapping[str, Sequence[str]] | None = None,
+    elsewhere: Mapping[str, Sequence[str]] | None = None,
 ) -> dict[str, tuple[str, ...]]:
     """Map each unit that must stay in the state to the producers that it protects from a teardown.
 
     Suppose that `nyl teardown --all` keeps the resources of `db`, which uses `net`. A released unit leaves no record of
     its producers, so a repeated command would destroy `net`. The result is `{"db": ("net",)}`, and `db` stays recorded.
 
-    Here, `keeping` has `db`, and `torn_down` has `net`. `order` lists producers first, and `foreign` has each unit's
+    Here, `keeping` has `db`, and `torn_down` has `net`. `order` lists producers first, and `elsewhere` has each unit's
     producers in other environments.
     """
     protects: dict[str, tuple[str, ...]] = {}
     for unit in order:
         protected = sorted(name for name in producers[unit] if name in torn_down or name in protects)
-        protected += (foreign or {}).get(unit, ())
+        protected += (elsewhere or {}).get(unit, ())
         if unit in keeping and protected:
             protects[unit] = tuple(protected)
     return protects

@@ -311,7 +311,8 @@ def test_only_a_consumer_with_resources_stops_a_teardown(fields: Any, uid: str |
 
 @pytest.mark.parametrize(("reader", "status"), [("web", "has-dependents"), ("a", "ready")])
 def test_a_terragrunt_file_stops_a_teardown_unless_its_own_unit_leaves(reader: str, status: str) -> None:
-    queue = agenda(left(removable("a")), declared_readers=lambda *_: [Consumer(reader, directory="a")])
+    in_source = SimpleNamespace(producers=dict, readers=lambda *_: [Consumer(reader, directory="a")])
+    queue = agenda(left(removable("a")), declared_consumers=in_source)
     queue.coordinator.dry_run()
     assert statuses(queue) == {"a": status}
 
