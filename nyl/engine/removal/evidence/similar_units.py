@@ -201,7 +201,7 @@ def _without_producer_names(value: Any, names: Set[str]) -> Any:
 
 
 def _compare(before: Data, after: Data, rendered: RenderedUnit) -> SimilarUnit | None:
-    """Return a unit as a look-alike if its spec, `after`, equals that of a leaving unit or differs in one field."""
+    """Return a unit as similar if its spec, `after`, equals that of a leaving unit or differs in one field."""
     if before == after:
         # With `createdb $NYL_UNIT`, two equal specs create separate databases.
         reads_name = "NYL_UNIT" in str(before)

@@ -227,7 +227,7 @@ def test_such_a_script_needs_no_other_request_if_it_is_named_or_in_a_preview(opt
     script = with_spec(FAILED_SCRIPT, teardown=["true"])
     state = snapshot((script, None))
     ledger = Ledger(replace(state, record=replace(state.record, preview=preview)), lambda *_: {})
-    marked = mark_for_request(ledger, "db", options, RecordedDrivers(lambda _: None), successor=None)
+    marked = mark_for_request(ledger, "db", options, RecordedDrivers(lambda _: None), twin=None)
     assert is_requested_or_started(marked) is is_requested
 
 
