@@ -10,6 +10,7 @@ import json
 import sys
 import textwrap
 from collections.abc import Iterator, Mapping
+from enum import StrEnum
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -20,6 +21,7 @@ import yaml
 from nyl.cli.root import root
 from nyl.core.codes import Code
 from nyl.core.exits import Exit
+from nyl.engine.model.run_causes import RunCause
 from nyl.engine.model.stops import Cause
 from nyl.project.parsing.kind_schemas import bundle_kinds, kubernetes_kinds, resource_kinds, schema_of, settings_schema
 from nyl.project.resources import UNITS
@@ -36,7 +38,7 @@ def pages() -> dict[str, str]:
         "commands.md": NOTICE + "# Commands\n\n" + _COMMANDS_TEXT + "\n".join(_commands(root, "nyl", None)),
         "resources.md": NOTICE + "# Resources\n\n" + _RESOURCES_TEXT + "\n".join(_resources()),
         "settings.md": NOTICE + "# nyl.toml\n\n" + _SETTINGS_TEXT + "\n".join(_settings()),
-        "causes.md": NOTICE + "# Why a unit stops\n\n" + _CAUSES_TEXT + "\n".join(_causes()) + "\n",
+        "causes.md": NOTICE + "# Causes\n\n" + "\n".join(_cause_sections()) + "\n",
         "codes.md": NOTICE + "# Error codes\n\n" + _CODES_TEXT + "\n".join(_codes()),
         "action-inputs.md": NOTICE + "# Action inputs and outputs\n\n" + "\n".join(_action()) + "\n",
     }
@@ -177,9 +179,14 @@ def _setting_rows(table: Mapping[str, Any], top: Mapping[str, Any], prefix: str)
         yield from _setting_rows(_follow(entry, top), top, f"{prefix}<name>.")
 
 
-def _causes() -> Iterator[str]:
+def _cause_sections() -> Iterator[str]:
+    yield "## Why a unit stops\n\n" + _CAUSES_TEXT + "\n".join(_causes(Cause))
+    yield "\n## Why a unit ran\n\n" + _RUN_CAUSES_TEXT + "\n".join(_causes(RunCause))
+
+
+def _causes(enumeration: type[StrEnum]) -> Iterator[str]:
     """Read the members' docstrings from the source, because Python discards them."""
-    [definition] = ast.parse(inspect.getsource(Cause)).body
+    [definition] = ast.parse(inspect.getsource(enumeration)).body
     yield "| Cause | Meaning |\n| --- | --- |"
     for statements in pairwise(ast.iter_child_nodes(definition)):
         match statements:
@@ -253,6 +260,12 @@ A command reports only the causes that it can detect. For example, `nyl status` 
 A unit that waits for a producer has the cause `producer`. If `nyl plan --preview` expects it to stop after that
 producer has run, `preview.cause` contains the second cause, such as `destructive`. The run may have another result if
 an input in `preview.assumed` changes. With `preview.unchanged`, a cause from the unit's plan applies only in that case.
+
+"""
+
+_RUN_CAUSES_TEXT = """\
+nyl's state [stores a `cause`](state-format.md#why-a-unit-ran) for each unit that has started, and
+`nyl history --unit UNIT -o json` prints it.
 
 """
 

@@ -75,6 +75,12 @@ def command(
     DIR defaults to the current directory. Modules that already have a unit are skipped, except that a generated
     unit can be enabled in another environment. Settings that need manual review are reported as warnings.
     Does not run Terraform or contact a cluster.
+
+    Environments are inferred from directories such as `envs/dev/app/`, from files such as `dev.tfvars` and
+    `dev.s3.tfbackend`, and from `atlantis.yaml`. Modules that belong to no environment go into one named `default`.
+
+    Variables are found only in GitHub workflows and actions, Makefiles and `atlantis.yaml`. The command misses computed
+    names, an action's inputs such as `variables:`, and the variables of a Terragrunt unit whose `source` is remote.
     """
     if target is not None and not is_name(target):
         raise click.BadParameter(NAME_RULE, param_hint="--target")

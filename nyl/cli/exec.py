@@ -61,6 +61,9 @@ def command(
 
     A command that changes the state is a repair: after `nyl resume`, the unit's next execution requires approval with a
     change digest. The tool's output goes to stdout, and nyl's messages go to stderr.
+
+    The tool runs in a temporary checkout, so use absolute paths for your own files. Its arguments are committed to
+    nyl's state, except an import's ID and the value of each NAME=VALUE.
     """
     print_utf8()
     output = ToolOutput()

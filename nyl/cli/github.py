@@ -28,6 +28,9 @@ def check_command(repository: str | None, server_url: str | None, output: str) -
 
     Requires GITHUB_TOKEN or GH_TOKEN, and changes nothing. Exits 2 if a setting must be changed, or 1 if one could not
     be read.
+
+    Does not check secrets, cloud roles, hotfix branches, the review on the default branch, a promoted environment's
+    required reviewers, or that only a deploy key can write the state.
     """
     return run_operation(
         lambda workspace: check_repository(workspace, repository, server_url),

@@ -56,6 +56,9 @@ def install_command(force: bool, output: str) -> Exit:
     """Install the pre-push hook. Supports core.hooksPath and linked working trees.
 
     An existing hook is kept and runs before nyl's check.
+
+    To share the hook, run `git config core.hooksPath .githooks` and this command in each clone, and commit
+    `.githooks/pre-push`.
     """
     return _report_hooks("install", output, lambda repository: _state_of(install(repository, shared=force)))
 

@@ -40,6 +40,9 @@ def command(
     """Check deployed units for drift, and record the findings.
 
     Exits 0 if there is no drift, 1 if a check could not be completed, or 3 on drift or a failed attestation.
+
+    A `null_resource` or `terraform_data` that every plan reruns, as with `timestamp()`, is not drift. An expired
+    `time_rotating` is drift, as is a trigger that changes only every minute or day.
     """
     request = VerifyRequest(selected, concurrency, author, wait_lease, units)
     cancellation = CancellationToken()

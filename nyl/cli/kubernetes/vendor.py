@@ -24,6 +24,8 @@ def command(check_only: bool, prune: bool, refresh: bool, output: str) -> Exit:
     """Copy the charts, remote manifests and Git sources that targets use into the project.
 
     Set the directory under [vendor] in nyl.toml. Files that are already vendored are reused.
+
+    Targets with `fromUnit` or `fromPromotion` inputs are not supported.
     """
     if check_only and refresh:
         raise click.UsageError("--check cannot be combined with --refresh.")

@@ -99,7 +99,9 @@ SCHEMA: Mapping[str, Any] = {
                 "x-reason": "must be at most 128 letters, digits, dots, dashes and underscores, and must not "
                 "have the reserved form nyl-<16 hex digits>",
             },
-            "description": "Tags to set in addition to the `nyl-` tags derived from the execution key and the digest.",
+            "description": "Tags to set in addition to the `nyl-` tags derived from the execution key and the digest. "
+            "nyl moves them to each new image, as `docker push` does. It also moves `1.1.0` if you forget to change "
+            "the version, so make version tags immutable in the registry.",
         },
         "moveTags": {
             "type": "boolean",
@@ -116,7 +118,10 @@ SCHEMA: Mapping[str, Any] = {
                 "tool": {
                     "enum": [BUILDX, BUILDAH],
                     "description": "The tool that builds and pushes the image. With `buildah`, set "
-                    "`BUILDAH_FORMAT=docker` in `env` to keep a base image's health check. Default: `buildx`.",
+                    "`BUILDAH_FORMAT=docker` in `env` to keep a base image's health check. "
+                    "buildah needs neither a daemon nor root. In a container, it often needs `STORAGE_DRIVER=vfs` and "
+                    "`BUILDAH_ISOLATION=chroot`. With `buildx`, nyl turns off the provenance and SBOM attestations. "
+                    "Default: `buildx`.",
                 },
                 "ssh": {
                     "type": "boolean",

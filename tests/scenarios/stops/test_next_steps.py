@@ -77,7 +77,7 @@ def test_every_cause_has_a_row() -> None:
 
 def test_the_manual_and_the_schemas_list_every_cause() -> None:
     root = Path(__file__).parents[3]
-    page = (root / "docs/reference/causes.md").read_text()
+    page = (root / "docs/reference/causes.md").read_text().partition("## Why a unit ran")[0]
     assert set(re.findall(r"^\| `([a-z-]+)` \|", page, re.MULTILINE)) == set(Cause)
     for kind in (ReportKind.PLAN, ReportKind.RECONCILE, ReportKind.STATUS, ReportKind.TEARDOWN):
         assert set(report_schema(kind)["$defs"]["unit"]["properties"]["cause"]["enum"]) == set(Cause)
