@@ -68,9 +68,9 @@ class Reader(World):
         migration = ALEMBIC_MIGRATION.format(version=version, previous=previous)
         return self.write(f"migrations/versions/release{version}.py", migration)
 
-    def paste(self, step: Step) -> str:
+    def paste(self, step: Step, shell: tuple[str, ...] | None = None) -> str:
         streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
-        command = [*self.shell_command, step.script]
+        command = [*(shell or self.shell_command), step.script]
         result = subprocess.run(command, cwd=self.root, env=self.environ, text=True, timeout=300, **streams)
         assert result.returncode == 0, result.stdout
         assert shows(step, result.stdout), result.stdout
@@ -117,7 +117,7 @@ def reader(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Reader]:
 
 @pytest.mark.long
 def test_the_readme_deploys_migrates_comments_and_rolls_back(reader: Reader) -> None:
-    resize, declare, deploy, migrate, install_hook, add_workflow, roll_back = steps("README.md")
+    resize, declare, deploy, migrate, install_hook, add_workflow, roll_back, compare = steps("README.md")
 
     reader.paste(declare)
     assert "warning" not in reader.paste(deploy)
@@ -130,18 +130,19 @@ def test_the_readme_deploys_migrates_comments_and_rolls_back(reader: Reader) -> 
     reader.paste(install_hook)
     reader.paste(add_workflow)
     base = reader.commit()
-    comment = reader.plan_comment(base, reader.resize("large").commit(branch="resize"))
+    comment = reader.plan_comment(base, reader.resize("large").commit("Enlarge the database", branch="resize"))
     assert "Plan of 2 environments: 2 to execute, 2 to run later" in comment
     assert '"small" -> "large"' in comment
     assert "NYL-" not in comment
 
     # The previous commit's Alembic would fail on this migration, so the rollback has to skip it.
-    reader.add_migration(3).commit()
+    reader.add_migration(3).commit("Add an index")
     reader.paste(Step(migrate.script))
     assert reader.live("production") == ("large", "release3")
     reader.paste(roll_back)
     assert reader.live("production") == ("small", "release3")
     assert reader.live("staging") == ("large", "release3")
+    reader.paste(compare, SHELLS["terminal"])  # The README shows the table for a terminal.
     assert reader.git("ls-files", ".nyl") == ""
     assert reader.git("show", "HEAD:environments/live.tfvars") == "size = 3"
 
