@@ -11,9 +11,11 @@ from pathlib import Path
 
 from tests.compatibility import (
     record_builds,
+    record_chart_digests,
     record_earlier_tags,
     record_freeze,
     record_generator,
+    record_held_change,
     record_hotfix_units,
     record_interrupted_teardown,
     record_masked_addresses,
@@ -33,6 +35,7 @@ from tests.compatibility import (
     record_sensitive_reads,
     record_source_comments,
     record_summaries,
+    record_terraform_inputs,
     record_terragrunt_adoption,
     record_tree_preview,
     record_unit_rollback,
@@ -44,9 +47,11 @@ from tests.compatibility.snapshot import FIXTURE, save
 
 PROJECTS = {
     "builds": record_builds.record,
+    "chart-digests": record_chart_digests.record,
     "earlier-tags": record_earlier_tags.record,
     "freeze": record_freeze.record,
     "generator": record_generator.record,
+    "held-change": record_held_change.record,
     "hotfix-units": record_hotfix_units.record,
     "interrupted-teardown": record_interrupted_teardown.record,
     "masked-addresses": record_masked_addresses.record,
@@ -66,6 +71,7 @@ PROJECTS = {
     "sensitive-reads": record_sensitive_reads.record,
     "source-comments": record_source_comments.record,
     "summaries": record_summaries.record,
+    "terraform-inputs": record_terraform_inputs.record,
     "terragrunt": record_terragrunt_adoption.record,
     "tree-preview": record_tree_preview.record,
     "unit-rollback": record_unit_rollback.record,

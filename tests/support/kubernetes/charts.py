@@ -39,7 +39,8 @@ def below(directory: str, files: Mapping[str, str]) -> dict[str, str]:
 def packed(name: str, files: Mapping[str, str | bytes]) -> bytes:
     """A chart as `helm package` packs it, near enough."""
     buffer = io.BytesIO()
-    with tarfile.open(fileobj=buffer, mode="w:gz") as archive:
+    # A fixed time gives the same files the same digest.
+    with tarfile.open(fileobj=buffer, mode="w:gz", mtime=0) as archive:
         for path, content in files.items():
             data = content.encode() if isinstance(content, str) else content
             member = tarfile.TarInfo(f"{name}/{path}")
