@@ -41,8 +41,6 @@ def command(selected: Selection, revision: str | None, output: str, targets: Seq
     Without -e, -l or -g, prints one line per environment. One that has not received its first promotion is
     `awaiting-promotion`, and one whose only problem is a failed test is `failing`.
 
-    In a pipe and in JSON, `not deployed`, `outdated` and `unchecked` appear as `ready`, and `waiting` as `blocked`.
-
     Exits 0 if all units are current, 2 if work remains, 3 if a unit failed, or 4 if a unit's outcome is unknown.
     """
     if revision is not None and selected.is_empty:

@@ -107,7 +107,7 @@ def test_a_release_input_receives_a_promoted_value_of_its_type(tmp_path: Path) -
 @pytest.mark.long
 def test_a_release_input_is_selected_with_the_manuals_pointer(tmp_path: Path) -> None:
     pointer = "/releases/shop~1web/image"
-    assert f"`{pointer}`" in (ROOT / "docs/guide/promotion.md").read_text("utf-8")
+    assert f"`{pointer}`" in (ROOT / "docs/reference/resources.md").read_text("utf-8")
     world = PublicationWorld(tmp_path).environment("staging", unitSelector={"matchLabels": LABELS})
     selector = {"unit": "kubernetes", "input": pointer.replace("shop", "platform")}
     pipeline.declare_path(world, values={"image": {"select": selector}}).initialise("dev", "staging").reconcile()

@@ -68,7 +68,7 @@ def test_a_changed_file_takes_precedence_over_the_fingerprint():
 
 
 def test_the_manual_lists_every_cause():
-    page = Path(__file__).parents[4].joinpath("docs/reference/state-format.md").read_text()
+    page = Path(__file__).parents[4].joinpath("docs/reference/causes.md").read_text().partition("## Why a unit ran")[2]
     assert [cause for cause in RunCause if f"| `{cause}` |" not in page] == []
 
 
