@@ -44,8 +44,8 @@ EXECUTIONS = (Action.EXECUTE, Action.AWAIT_APPROVAL)
 _PLANNED_TEARDOWNS = (
     TeardownStatus.READY,
     TeardownStatus.UNAPPROVED,
-    TeardownStatus.UNREADY,  # It needs --allow-incomplete, but its plan can still be shown.
-    TeardownStatus.BEHIND,  # It only waits for the teardowns of its consumers in the same run.
+    TeardownStatus.HAS_OBSTACLES,  # It needs --allow-incomplete, but its plan can still be shown.
+    TeardownStatus.AFTER_CONSUMERS,  # It only waits for the teardowns of its consumers in the same run.
 )
 
 

@@ -35,7 +35,7 @@ from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.prepare.states.environment_lookup import selected_environments
 from nyl.engine.removal.reports import forced_teardowns
 from nyl.engine.removal.reports.planned_deletions import planned_deletions
-from nyl.engine.removal.reports.teardown_warnings import waiting_warnings
+from nyl.engine.removal.reports.teardown_warnings import leaving_unit_warnings
 from nyl.engine.removal.teardowns import requests as teardown_requests
 from nyl.engine.removal.teardowns.coordinator import DeletionCoordinator
 from nyl.engine.removal.teardowns.deletions import DeletionResults
@@ -109,17 +109,17 @@ def _plan_environment(
     options = _request_options(named, workspace.clock.now())
     units = teardown_requests.requested_units(ledger, named)
     facts = _dry_run_facts(environment.name, ledger)
-    removals = teardown_requests.requested_removals(facts, ledger, environment, recorded_units, options)
+    removals = teardown_requests.findings_for_request(facts, ledger, environment, recorded_units, options)
     ledger.apply(teardown_requests.decide_requests(removals, ledger, units, options))
     # `--unit db` destroys `db` even if it has `deletionPolicy: Retain`. If `db` will be created again, its consumers do
     # not prevent the teardown either. Both cases get a warning.
-    forced_teardown_warnings = tuple(forced_teardowns.request_warnings(ledger, named or frozenset()))
+    forced_teardown_warnings = tuple(forced_teardowns.warnings_for_named_units(ledger, named or frozenset()))
 
     # 3. Decide whether each teardown could start. The outcome is empty, because nothing has run.
     checks = teardown_requests.checks_for_request(invocation.states, environment, ledger, permissions, runner=None)
-    teardowns = DeletionCoordinator(removals, checks, ledger, only=named)
-    teardowns.dry_run()
-    deletions = teardowns.deletions(RunOutcome())
+    coordinator = DeletionCoordinator(removals, checks, ledger, only=named)
+    coordinator.dry_run()
+    deletions = coordinator.deletions(RunOutcome())
     wait_warnings = _wait_warnings(environment.name, deletions, named, revision)
 
     # 4. Make a row from each decision. `leaving` would explain why the source no longer selects a unit, which does not
@@ -173,7 +173,9 @@ def _wait_warnings(
     quoted_revision = revision and shlex.quote(revision)
     teardown = command("teardown", environment, all=named is None, unit=sorted(named or ()), source=quoted_revision)
     queued = queued_deletions(deletions.record.decisions)
-    return [warning for warning in waiting_warnings(environment, deletions, teardown) if warning.unit not in queued]
+    return [
+        warning for warning in leaving_unit_warnings(environment, deletions, teardown) if warning.unit not in queued
+    ]
 
 
 def _is_held_or_needs_waiver(row: UnitReport) -> bool:

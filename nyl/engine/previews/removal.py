@@ -187,13 +187,13 @@ class _Removal(TeardownRun):
 
     def _teardowns(self) -> Iterator[TeardownAgenda]:
         """Request every unit's deletion, and yield the teardowns. Once they have run, collect the refusals."""
-        teardowns = self._agenda.coordinator
-        ledger = teardowns.ledger
+        coordinator = self._agenda.coordinator
+        ledger = coordinator.ledger
         recorded = self._units & ledger.documents.keys()
         ledger.apply(Edits({name: self._marked_for_removal(ledger, name) for name in recorded}))
         yield self._agenda
-        teardowns.record.report_doubtful()
-        teardowns.decide_and_apply()  # also releases the units that need no teardown
+        coordinator.record.report_doubtful()
+        coordinator.decide_and_apply()  # also releases the units that need no teardown
         claims = self._agenda.runner.claims
         refused = [
             name for name, request in claims.requests.items() if request.error and self._passes_to_second_run(name)

@@ -80,9 +80,9 @@ def _check_before_decommission(workspace: Workspace, operation: StateOperation) 
     read_state_or_wait_for_import(store, workspace.clock.now(), acquire_lease)
 
 
-def _check_deletable(teardowns: DeletionCoordinator) -> None:
+def _check_deletable(coordinator: DeletionCoordinator) -> None:
     """Raise an error for each unit that would keep the state from being deleted, before any teardown starts."""
-    ledger = teardowns.ledger
+    ledger = coordinator.ledger
     environment = ledger.snapshot.environment
     recorded_units = ledger.documents
     problems = Problems()
@@ -92,7 +92,7 @@ def _check_deletable(teardowns: DeletionCoordinator) -> None:
             problems.add(_held_error(environment, unit, is_rolled_back=is_rolled_back_unit(document)))
     # Suppose that `app` has Retain, and uses `db` of another environment. nyl rejects a teardown of `db` only as long
     # as this state records `app` as its consumer. Deleting the state would remove that protection.
-    for unit, decision in teardowns.decide_and_apply().items():
+    for unit, decision in coordinator.decide_and_apply().items():
         if decision.status is not TeardownStatus.PROTECTS_PRODUCERS:
             continue
         producers = decision.others
@@ -100,7 +100,7 @@ def _check_deletable(teardowns: DeletionCoordinator) -> None:
         if producers_elsewhere:
             problems.add(_retained_error(environment, unit, producers_elsewhere))
     # Some units cannot be torn down: Terragrunt excludes them, or their driver is missing. `record` has their errors.
-    for unit, error in teardowns.record.errors.items():
+    for unit, error in coordinator.record.errors.items():
         problems.add(error.about(environment=environment, unit=unit))
     problems.raise_any()
 

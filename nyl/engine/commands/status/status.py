@@ -42,7 +42,7 @@ from nyl.engine.prepare.states.undeclared_states import undeclared_states, undec
 from nyl.engine.removal.reports.leaving_reports import leaving_warning
 from nyl.engine.removal.reports.rename_warnings import rename_warnings, with_rename_fixes
 from nyl.engine.removal.reports.teardown_reports import status_rows
-from nyl.engine.removal.reports.teardown_warnings import waiting_warnings
+from nyl.engine.removal.reports.teardown_warnings import leaving_unit_warnings
 from nyl.engine.rules.advice.attestations import failed_attestations
 from nyl.engine.rules.advice.repeat_commands import finish_rollback_command, redeploy_command
 from nyl.engine.rules.promotions.attestation_status import environment_attestation_reports
@@ -357,7 +357,9 @@ def _removal_and_import_warnings(survey: Survey, runs: _Runs) -> Iterator[Diagno
     for run in runs.unimported:
         yield _unimported_warning(survey.snapshot, run)
     yield from survey.ledger.takeover.warnings  # the warnings that importing those runs would give
-    yield from (warning for warning in waiting_warnings(name, survey.deletions) if warning.unit not in runs.running)
+    yield from (
+        warning for warning in leaving_unit_warnings(name, survey.deletions) if warning.unit not in runs.running
+    )
 
 
 def _unimported_warning(snapshot: StateSnapshot, run: str) -> Diagnostic:

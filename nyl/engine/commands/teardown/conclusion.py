@@ -141,7 +141,7 @@ class TeardownConclusion(Struct, frozen=True, dict=True):
         details.update(self.details)
         details.update(describe_breaks(takeover.breaks))  # the uses of `nyl lease break`
         details.update(audit_details(self.facts, self.outcome.ended, takeover.approvals))
-        details.update(self.deletions.details)
+        details.update(self.deletions.summary_fields)
         if self.ledger.holds:
             details["held"] = sorted(self.ledger.holds)
         return details

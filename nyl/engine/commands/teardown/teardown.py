@@ -152,14 +152,16 @@ class TeardownRun(Run):
         self._warnings += check_recorded_secrets(self._workspace, snapshot, self._units)
 
         facts = self._facts(snapshot)
-        removals = teardown_requests.requested_removals(facts, ledger, self._environment, self._recorded, self._options)
+        removals = teardown_requests.findings_for_request(
+            facts, ledger, self._environment, self._recorded, self._options
+        )
         approvals = self._match_approvals(ledger, removals.drivers)
         self._warnings += approvals.warnings
         permissions = TeardownPermissions(
             allow_dependents=request.allow_dependents,
             allow_incomplete=request.allow_incomplete,
             approved=approvals.teardowns,
-            stops_at_waits=request.fail_fast,
+            fail_fast=request.fail_fast,
         )
 
         # In a preview, nyl skips the teardown of a script that might destroy another environment's resources. With
@@ -174,36 +176,36 @@ class TeardownRun(Run):
 
     def _teardowns(self) -> Iterator[TeardownAgenda]:
         """Mark the units and yield the agenda. `Run` executes all of it, and then resumes this method to clean up."""
-        teardowns = self._agenda.coordinator
-        ledger = teardowns.ledger
+        coordinator = self._agenda.coordinator
+        ledger = coordinator.ledger
         changes_before_marks = dict(ledger.changed_documents)
-        ledger.apply(teardown_requests.decide_requests(teardowns.removals, ledger, self._units, self._options))
+        ledger.apply(teardown_requests.decide_requests(coordinator.removals, ledger, self._units, self._options))
         if self._request.everything:  # Hold the units that never ran, so that no later reconcile creates them.
             ledger.apply(teardown_requests.hold_undeployed_units(ledger, self._options.requested))
         if self._precondition is not None:
-            self._precondition(teardowns)
-        self._warn_of_forced_teardowns(teardowns)
+            self._precondition(coordinator)
+        self._warn_of_forced_teardowns(coordinator)
 
         yield self._agenda
 
         self._agenda.note_cancellation(self._outcome)
-        teardowns.record.report_doubtful()  # a preview's scripts that could be neither torn down nor released
-        self._unmark_rejected(teardowns, changes_before_marks)
+        coordinator.record.report_doubtful()  # a preview's scripts that could be neither torn down nor released
+        self._unmark_rejected(coordinator, changes_before_marks)
 
     def _conclude(self) -> TeardownConclusion:
-        teardowns = self._agenda.coordinator
-        ledger = teardowns.ledger
+        coordinator = self._agenda.coordinator
+        ledger = coordinator.ledger
         # With --fail-fast, record the unit whose missing approval kept others from starting.
-        self._record_fail_fast_cause(teardowns.record)
+        self._record_fail_fast_cause(coordinator.record)
         details = dict[str, object]()  # for the transition commit
         if self._request.source is not None:
             details["sourceOverride"] = {"revision": self._request.source, "commit": self._recorded.source_commit}
         position = read_source_position(self._workspace, self._environment, ledger.snapshot)
         return TeardownConclusion(
-            teardowns.removals.facts,
+            coordinator.removals.facts,
             ledger,
             self._outcome,
-            deletions=teardowns.deletions(self._outcome),
+            deletions=coordinator.deletions(self._outcome),
             named=self._units,
             requested=self._options.requested,
             details=details,
@@ -239,32 +241,32 @@ class TeardownRun(Run):
 
         return bind_approvals(self._approvals, Approvable(self._name, leaving=leaving, reports_digest=reports_digest))
 
-    def _warn_of_forced_teardowns(self, teardowns: DeletionCoordinator) -> None:
+    def _warn_of_forced_teardowns(self, coordinator: DeletionCoordinator) -> None:
         """Warn if --unit destroys a unit despite Retain or declared consumers, unless its teardown is rejected."""
         if self._request.everything:  # --all obeys Retain and includes every consumer
             return
-        warnings = list(forced_teardowns.request_warnings(teardowns.ledger, self._units))
+        warnings = list(forced_teardowns.warnings_for_named_units(coordinator.ledger, self._units))
         if not warnings:
             return
         # The scheduler would start with this same call, which also releases the units that need no teardown.
-        rejected = rejected_teardowns(teardowns.decide_and_apply())
+        rejected = rejected_teardowns(coordinator.decide_and_apply())
         for warning in forced_teardowns.without_rejected(warnings, rejected):
             self._warnings.append(warning)
             # Also show it now, before anything is destroyed. A held unit is not torn down in this run.
-            if not teardowns.ledger.is_held(str(warning.unit)):
+            if not coordinator.ledger.is_held(str(warning.unit)):
                 self._workspace.listener(Step(self._name, Announcement(warning), is_lasting=True))
 
-    def _unmark_rejected(self, teardowns: DeletionCoordinator, changes_before: Mapping[str, DesiredUnit]) -> None:
+    def _unmark_rejected(self, coordinator: DeletionCoordinator, changes_before: Mapping[str, DesiredUnit]) -> None:
         """Remove the marks of rejected teardowns, because a later reconcile would otherwise start those teardowns."""
         # A started teardown is rejected if a policy denies its plan. It is also rejected if the user has set a variable
         # such as `TF_CLI_ARGS=-target=...`, but the unit does not request it, and so would destroy more than intended.
         rejected_after_start = [
             name for name, result in self._outcome.ended.items() if result.is_denied or result.is_stopped_by_variable
         ]
-        decisions = teardowns.decide_and_apply()  # These show the teardowns that were rejected before their start.
+        decisions = coordinator.decide_and_apply()  # These show the teardowns that were rejected before their start.
         rejected = rejected_teardowns(decisions, rejected_after_start)
         for name in rejected:
-            teardowns.ledger.reset_document(name, changes_before.get(name))
+            coordinator.ledger.reset_document(name, changes_before.get(name))
         self._warnings = forced_teardowns.without_rejected(self._warnings, rejected)
 
 

@@ -2,14 +2,15 @@
 
 Suppose that `db` was deployed from commit A, and that commit B adds an `exclude` block to its `terragrunt.hcl`. The
 block stops nyl from deploying `db`, so nyl's state still has A. A teardown would use the files of A, and miss the
-block. `current_directories` therefore reads the directory of `db` in current commits such as B:
+block. `current_directories` therefore reads the directory of `db` in the `commits` that
+`commits_for_exclusions` selects, such as B:
 
     The commit                                      Result
     excludes `db` from `destroy`                    an error
     has an exclusion that nyl cannot evaluate       the directory with a checkout, for Terragrunt to evaluate
     has no exclusion                                the directory without a checkout
-    no longer has the directory                     nothing, unless the commit still lists it as excluded
-    no longer declares `db`, which had a revision   nothing, because the files of that revision cannot have changed
+    no longer has the directory                     nothing, or an error if `listed_exclusion` finds its path
+    no longer declares `db`                         as above, but nothing if `spec.source.revision` pinned its files
 """
 
 import posixpath
@@ -56,20 +57,20 @@ def _directory_at(
     rendering = project.render_adding(project.environments.get(environment.name, environment), Problems())
     declared = rendering.units.get(name)
     if declared and is_terragrunt(declared):
-        source = source_field(SOURCE, declared.spec["source"])
+        field = source_field(SOURCE, declared.spec["source"])
     else:
-        source = source_field(SOURCE, document.resolved_spec["source"])
-        if source.revision is not None:
+        field = source_field(SOURCE, document.resolved_spec["source"])
+        if field.revision is not None:
             return None
 
     # Open the files that the source names. They may be in another repository, or in a submodule.
-    url = repository_url(source, project.repositories, None)
-    sources = UnitSources(workspace, environment, Source(commit), project.repositories)
-    content = sources.content(url, source)
-    objects = workspace.objects if source.revision is None else sources.remotes[url].objects
+    url = repository_url(field, project.repositories, location=None)
+    fetcher = UnitSources(workspace, environment, Source(commit), project.repositories)
+    content = fetcher.content(url, field)
+    objects = workspace.objects if field.revision is None else fetcher.remotes[url].objects
     reader = InputReader(workspace.cache, {workspace.repository: workspace.objects, content.repository: objects})
     tree = reader.tree(content)
-    path = content.rooted(source.path)
+    path = content.rooted(field.path)
     if submodule := submodule_of(tree, tree.resolve(path).path or path):
         tree = with_submodules(workspace, content, tree, {submodule})
 
@@ -81,18 +82,20 @@ def _directory_at(
         return None
 
     # The block may call `get_env` for a variable that the deployed spec lacks, so fall back on nyl's own variables.
-    variable = RootVariables(document.resolved_spec, ()).environment
-    config = TerragruntConfig(tree, directory, lambda key, default: variable(key, workspace.environ.get(key, default)))
+    get_env = RootVariables(document.resolved_spec, var_files=()).environment
+    config = TerragruntConfig(tree, directory, lambda key, default: get_env(key, workspace.environ.get(key, default)))
     exclusion = find_exclusion(config, "destroy")
     if exclusion is None:
-        return CurrentDirectory(source.path, None)
+        return CurrentDirectory(field.path, None)
     if exclusion.is_certain:
         raise _excluded_error(environment, name, exclusion)
 
     # Only Terragrunt can evaluate this exclusion, so the teardown gets a checkout of the directory.
     unit = as_checked(document, workspace.kinds.driver(document.unit.api_version, document.unit.kind), workspace)
-    contents = UnitCommits(unit, Inputs((source,)), {MAIN: workspace.content(commit), SOURCE: content}, {})
-    return CurrentDirectory(source.path, plan_checkouts(contents, reader.read([contents])[name]))
+    contents = {MAIN: workspace.content(commit), SOURCE: content}
+    unit_commits = UnitCommits(unit, inputs=Inputs((field,)), contents=contents, records={})
+    unit_inputs = reader.read([unit_commits])[name]
+    return CurrentDirectory(field.path, plan_checkouts(unit_commits, unit_inputs))
 
 
 def _excluded_error(environment: Environment, unit: str, exclusion: Exclusion) -> NylError:

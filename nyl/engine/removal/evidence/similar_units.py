@@ -2,14 +2,17 @@
 
 Suppose that a commit renames `db` to `database` without `movedFrom`. Tearing down `db` would destroy the resources of
 `database`. A similar unit that appears to have the same resources is a *twin*, and stops the teardown. Any other only
-causes a warning. `find_similar_units` takes the first match from this table:
+causes a warning. `find_similar_units` prefers a twin, and tries these cases in order:
 
 | The declared unit | Is it a twin (`shares_resources`)? |
 | --- | --- |
 | Was stored as the twin by an earlier run, in `deletion.successor` | Yes |
 | Has a `movedFrom` that matches no record, and the Git history is unavailable | Yes, as it may be `db` renamed twice |
 | Has an equal spec | Yes, unless the spec reads `NYL_UNIT` |
-| Differs in one field, and is not a script | No |
+| Differs in one field, has at least two equal fields, and is not a script | No |
+
+The last three cases consider only units of the same kind, and normally only those without a receipt. Two scripts with
+disjoint `claims` never match.
 """
 
 from collections.abc import Iterable, Mapping, Sequence, Set
@@ -109,27 +112,28 @@ class _SimilarUnitSearch:
 
     def _stored_twin(self, leaving: DesiredUnit) -> RenderedUnit | None:
         """Return the twin from an earlier run while it is declared. It may have run since, and no longer look new."""
-        name = _stored_twin_name(leaving, self._units)
+        name = _twin_name_in_state(leaving, self._units)
         if name is None:
             return None
         twin = self._by_present_or_former_name.get(name)
-        if twin is None or is_separate(leaving, twin):
+        if twin is None or has_disjoint_claims(leaving, twin):
             return None
         return twin
 
     def _candidates(self, name: str, leaving: DesiredUnit) -> list[RenderedUnit]:
         """Return the declared units of the same kind that may replace a leaving one. Normally, only new units do."""
         names: Set[str] = self._new
-        # Suppose that an earlier run deployed `database` and no longer declared `db`. If `db` was held or that run had
-        # --unit, the run did not start deleting `db` or store its twin. `database` is no longer new, so try all.
-        left_earlier_unmarked = leaving.deletion is None and name not in self._declared_at_last_run
-        if left_earlier_unmarked:
+        # Suppose that a commit renamed `db` to `database`, and `nyl reconcile --unit database` deployed it. That run
+        # skipped `db`, as it would skip a held unit, and so stored no twin. `database` now has a receipt and is no
+        # longer new, so compare `db` with all declared units.
+        was_skipped_by_earlier_run = leaving.deletion is None and name not in self._declared_at_last_run
+        if was_skipped_by_earlier_run:
             names = self._units.keys()
         kind = (leaving.unit.api_version, leaving.unit.kind)
         candidates = []
         for other in sorted(names):
             unit = self._units[other].rendered
-            if (unit.api_version, unit.kind) == kind and not is_separate(leaving, unit):
+            if (unit.api_version, unit.kind) == kind and not has_disjoint_claims(leaving, unit):
                 candidates.append(unit)
         return candidates
 
@@ -168,7 +172,7 @@ class _SimilarUnitSearch:
         return _comparable(unit.rendered.spec, unit.driver, self._new_or_leaving)
 
 
-def _stored_twin_name(leaving: DesiredUnit, units: Mapping[str, CheckedUnit]) -> str | None:
+def _twin_name_in_state(leaving: DesiredUnit, units: Mapping[str, CheckedUnit]) -> str | None:
     """Return the twin that an earlier run stored, or else a former name of the unit that is declared again."""
     if leaving.deletion and leaving.deletion.successor:
         return leaving.deletion.successor
@@ -177,8 +181,9 @@ def _stored_twin_name(leaving: DesiredUnit, units: Mapping[str, CheckedUnit]) ->
     return next((old for old in moved_from(leaving.spec) if old in units), None)
 
 
-def is_separate(leaving: DesiredUnit, other: RenderedUnit) -> bool:
-    """Return whether two scripts both have claims, and none in common. In other kinds, `claims` may mean anything."""
+def has_disjoint_claims(leaving: DesiredUnit, other: RenderedUnit) -> bool:
+    """Return whether two scripts both have claims, and none in common."""
+    # Check the kinds first, because another kind may use a `claims` field for something else.
     both_declare_claims = traits_of(leaving.unit).declares_claims and traits_of(other).declares_claims
     return both_declare_claims and are_separate(leaving.spec, other.spec)
 

@@ -27,7 +27,7 @@ from nyl.engine.prepare.environments.environment import PreparedEnvironment
 from nyl.engine.prepare.history.recorded_units import as_checked
 from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.removal.evidence.declared_twins import DeclaredTwins
-from nyl.engine.removal.evidence.similar_units import SimilarUnit, find_similar_units, is_separate
+from nyl.engine.removal.evidence.similar_units import SimilarUnit, find_similar_units, has_disjoint_claims
 from nyl.engine.rules.removal.declarations import RecordedDrivers, can_change_policy, policy_of
 from nyl.engine.rules.removal.teardown_order import needed_producers
 from nyl.engine.rules.resources.attempts import for_teardown, may_exist
@@ -118,7 +118,7 @@ class TwinSearch:
         """Yield a leaving script's twins."""
         for twin in chain(self._twins_from_earlier_run(document), self._twins_by_outputs(document)):
             # If both scripts have claims but share none, their resources are separate.
-            if not is_separate(document, twin.unit):
+            if not has_disjoint_claims(document, twin.unit):
                 yield twin
         # Case 3 applies only if `db` is no longer declared. With `nyl teardown --all`, it may still be declared.
         if document.unit.name not in self._declared.scripts_in(self._environment):

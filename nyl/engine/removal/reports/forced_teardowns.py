@@ -1,9 +1,11 @@
 """Warn when `nyl teardown --unit` destroys a unit that a reconcile would have kept.
 
-Suppose that `db` has Retain, and that `app` uses it. Either would stop a reconcile from tearing `db` down, but a person
-who names the unit overrides both. The warning says so:
+Suppose that the declared unit `db` has Retain, and that `app` uses it. Either would stop a reconcile from tearing `db`
+down, but a person who names the unit overrides both. The warning says so:
 
     `nyl teardown` destroys unit db of dev, although it is still used by app and has `deletionPolicy: Retain`
+
+If `db` is no longer declared, naming it overrides only Retain, and `app` still stops the teardown.
 
 The *ledger* is the run's working copy of nyl's state.
 """
@@ -23,7 +25,7 @@ from nyl.project.units import DeletionPolicy
 from nyl.state.model.documents import DesiredUnit
 
 
-def request_warnings(ledger: Ledger, named: Set[str]) -> Iterator[Diagnostic]:
+def warnings_for_named_units(ledger: Ledger, named: Set[str]) -> Iterator[Diagnostic]:
     """Yield the warnings for the `named` units. The ledger must already record that their teardown was requested."""
     consumers = dependents_of(ledger_producers(ledger))
     declared = declared_kinds_in(ledger.documents)  # the units that were declared at the last reconcile
@@ -33,8 +35,7 @@ def request_warnings(ledger: Ledger, named: Set[str]) -> Iterator[Diagnostic]:
         if document is None or document.unit.uid is None or is_in_progress(document):
             continue
         objections = []
-        # A declared `db` is created again afterwards, so `app` does not stop the teardown and gets this warning. If
-        # `db` is no longer declared, `app` does stop it, which needs no warning here.
+        # A declared `db` is created again afterwards, so its consumers do not stop the teardown.
         if may_be_recreated(document, declared):
             remaining_consumers = sorted((consumers[name] & declared.keys()) - named)
             if remaining_consumers:
@@ -73,5 +74,5 @@ def _how_to_recreate(document: DesiredUnit, *, is_declared: bool) -> str:
 
 
 def without_rejected(warnings: Iterable[Diagnostic], rejected: Set[str]) -> list[Diagnostic]:
-    """Return `warnings` without those that `request_warnings` gave for the `rejected` units, which stay."""
+    """Drop the warnings about the `rejected` units, whose teardown nyl refused, for example because of a dependent."""
     return [each for each in warnings if each.code is not Code.TEARDOWN_FORCED or each.unit not in rejected]

@@ -48,7 +48,7 @@ _ACTIONS_BY_STATUS = {
 
 _OPTIONS_CAN_START = (
     *READY_OR_UNAPPROVED,  # It lacks at most an approval.
-    TeardownStatus.UNREADY,  # It would leave resources behind.
+    TeardownStatus.HAS_OBSTACLES,  # It would leave resources behind.
     TeardownStatus.HAS_DEPENDENTS,  # A consumer stays.
 )
 """The statuses of a teardown that the right options would start."""
@@ -67,7 +67,7 @@ def planned_deletions(deletions: DeletionResults, leaving: Mapping[str, Leaving]
 def planned_without_decision(deletions: DeletionResults) -> dict[str, UnitReport]:
     """Return the rows of tombstones, and of the removed units that are not deployed, even held ones."""
     rows = {}
-    for name in deletions.left_undeployed():
+    for name in deletions.removed_while_undeployed():
         detail = "it is not deployed, so only its state file is deleted"
         rows[name] = UnitReport(name, deletions.kind_of(name), Action.RELEASE, detail=detail)
     for name, document in deletions.tombstones_and_holds():
@@ -106,7 +106,9 @@ def _planned_detail(deletions: DeletionResults, name: str) -> str:
     """Explain a plan's row: the options that the deletion needs, or else the reason for its decision."""
     decision = deletions.record.decisions[name]
     document = deletions.record.documents[name]
-    detail = _required_options(decision, document, deletions.ledger.observed_of(name)) or deletions.detail_of(name)
+    detail = _required_options(decision, document, deletions.ledger.observed_of(name)) or deletions.decision_reason(
+        name
+    )
     if decision.status in (TeardownStatus.FAILED, TeardownStatus.UNCERTAIN):
         detail = f"{decision.status.value}, waits for an operator: {detail}"
     if deletions.never_ran(name):

@@ -65,7 +65,7 @@ NEVER_RAN = "it never ran, so only its state files are deleted"
 def run_rows(deletions: DeletionResults, unstarted: str) -> dict[str, UnitReport]:
     """Return each removed unit's row for a run. `unstarted` explains why ready teardowns did not start."""
     rows = {name: _run_row(deletions, name, unstarted) for name in deletions.decided()}
-    for name in deletions.left_undeployed():
+    for name in deletions.removed_while_undeployed():
         rows[name] = UnitReport(name, deletions.kind_of(name), Result.REMOVED, detail="it was not deployed")
     for name in deletions.released_tombstones():
         if not deletions.is_declared(name):  # If the unit that took the name is declared, the row describes that unit.
@@ -107,7 +107,7 @@ def _unstarted_row(deletions: DeletionResults, name: str, why_unstarted: str) ->
     status = deletions.record.decisions[name].status
     verdict = _RESULTS_BY_STATUS.get(status, _unfinished_result(deletions.record.documents[name]))
     is_ready = status is TeardownStatus.READY
-    row = decided_row(deletions, name, verdict, why_unstarted if is_ready else deletions.detail_of(name))
+    row = decided_row(deletions, name, verdict, why_unstarted if is_ready else deletions.decision_reason(name))
     # If the teardown was ready, it did not start only because the run ended early.
     if is_ready and why_unstarted:
         return replace(row, stop=Stop(Cause.RUN_STOPPED, why_unstarted, lifted_by=_PLAIN_RECONCILE))
@@ -178,7 +178,7 @@ def _pending_row(deletions: DeletionResults, name: str) -> UnitReport:
     has_started = is_in_progress(deletions.record.documents[name])
     verdict = _STATES_BY_STATUS.get(status, UnitState.TEARING_DOWN if has_started else UnitState.PENDING_TEARDOWN)
     wait_reason = observed.teardown.reason if observed and observed.teardown else ""
-    return _status_row(deletions, name, verdict, deletions.detail_of(name) or condition_reason or wait_reason)
+    return _status_row(deletions, name, verdict, deletions.decision_reason(name) or condition_reason or wait_reason)
 
 
 def _newly_leaving_row(deletions: DeletionResults, name: str, leaving: Leaving | None) -> UnitReport:

@@ -44,10 +44,10 @@ WAIT_CODES = {
     TeardownStatus.UNPERMITTED: Code.TEARDOWN_PENDING,  # it needs --allow-teardown
     TeardownStatus.UNREQUESTED: Code.TEARDOWN_PENDING,  # it needs `nyl teardown --unit`
     TeardownStatus.UNAPPROVED: Code.TEARDOWN_PENDING,  # it needs an approval or a new plan, or a newer commit stops it
-    TeardownStatus.BEHIND: Code.TEARDOWN_PENDING,  # a leaving consumer must go first
-    TeardownStatus.WAITING: Code.TEARDOWN_WAITING,  # a consumer's teardown has started, but not finished
+    TeardownStatus.AFTER_CONSUMERS: Code.TEARDOWN_PENDING,  # a leaving consumer must go first
+    TeardownStatus.AFTER_UNFINISHED_TEARDOWN: Code.TEARDOWN_WAITING,
     TeardownStatus.HAS_DEPENDENTS: Code.TEARDOWN_HAS_DEPENDENTS,  # a remaining unit uses it
-    TeardownStatus.UNREADY: Code.TEARDOWN_INCOMPLETE,  # it would leave resources behind
+    TeardownStatus.HAS_OBSTACLES: Code.TEARDOWN_INCOMPLETE,  # it would leave resources behind
 }
 """The statuses that `wait_warning` explains."""
 

@@ -1,7 +1,8 @@
 """Collect the warnings about leaving units: which deletions still wait, and what the finished ones left behind.
 
 Suppose that a commit removes `db` and `image`, and the run lacks --allow-teardown. `image` has no teardown, so the run
-releases it. `deletion_warnings` returns both warnings, and `waiting_warnings`, for `nyl status`, only the first:
+releases it. `deletion_warnings` returns both warnings. `nyl status` shows only the first, from
+`leaving_unit_warnings`:
 
     unit db of dev left the ownership set; its teardown waits for --allow-teardown
     unit image of dev was removed without a teardown, so its resources were kept
@@ -47,13 +48,13 @@ def deletion_warnings(
     environment: str, deletions: DeletionResults, rerun: CommandLine | None = None
 ) -> tuple[Diagnostic, ...]:
     """Return a run's warnings about waiting deletions, in teardown order, and about remaining resources."""
-    return (*waiting_warnings(environment, deletions, rerun), *_finished_deletion_warnings(environment, deletions))
+    return (*leaving_unit_warnings(environment, deletions, rerun), *_finished_deletion_warnings(environment, deletions))
 
 
-def waiting_warnings(
+def leaving_unit_warnings(
     environment: str, deletions: DeletionResults, rerun: CommandLine | None = None
 ) -> tuple[Diagnostic, ...]:
-    """Return the warnings and errors about the deletions that have not finished."""
+    """Return the warnings and errors about waiting or failed deletions, and about the risks of each teardown."""
     return (*_warnings_by_unit(environment, deletions, rerun), *preview_warnings(environment, deletions))
 
 
@@ -88,8 +89,8 @@ def _warnings_by_unit(environment: str, deletions: DeletionResults, rerun: Comma
             yield wait_warning(deletions, document, decision.stop, rerun)
         if name in deletions.failed_before_start:
             yield _failed_before_start(environment, name, deletions, rerun)
-        is_script = traits_of(document.unit).tears_down_last_success
-        if is_script and record.effects[name] is LeavingEffect.TEARDOWN:
+        # A script keeps no record of its resources, so its teardown relies on the spec of its last success.
+        if traits_of(document.unit).tears_down_last_success and record.effects[name] is LeavingEffect.TEARDOWN:
             is_preview = deletions.ledger.snapshot.record.preview is not None
             yield from _may_delete_too_much(document, deletions.observed_of(name), is_preview=is_preview)
             yield from _may_delete_too_little(document, deletions.observed_of(name))
@@ -99,7 +100,8 @@ def _warnings_by_unit(environment: str, deletions: DeletionResults, rerun: Comma
 
 def _waits_after_interruption(document: DesiredUnit, decision: TeardownDecision) -> bool:
     """Return whether a teardown was cancelled or killed, and now waits for a person."""
-    if decision.needs_retry:  # It is also unsafe to repeat, so the decision has that as its cause instead.
+    # If an interrupted teardown is unsafe to repeat, the decision is FAILED or UNCERTAIN and omits the interruption.
+    if decision.needs_retry:
         return is_interrupted(document)
     return decision.cause is Cause.INTERRUPTED
 
@@ -203,11 +205,11 @@ def _failure_with_retry_advice(
     environment: str, document: DesiredUnit, failure: Failed, decision: TeardownDecision, rerun: CommandLine | None
 ) -> Diagnostic:
     unit = document.unit.name
-    # Suggest `nyl reconcile`, with --allow-teardown-of unless the teardown was requested or has started. Leave out
-    # --approve, because the next run reports whether the unit needs an approval.
+    # Leave --approve out of the suggested command, because the next run reports whether the unit needs an approval.
     options = decision.needed_options  # None if no option can start the teardown
     if options is not None:
-        options = replace(options, approval=False, teardown=not is_requested_or_started(document))
+        needs_allow_teardown = not is_requested_or_started(document)
+        options = replace(options, approval=False, teardown=needs_allow_teardown)
     reconcile_advice = advise_command(document, options, command("reconcile", environment))
     correction = remedy(failure.message, failure.category)
     fix: str = Sentence(correction, ", then ", reconcile_advice)
@@ -236,6 +238,7 @@ def _denied_by_policy(environment: str, unit: str, deletions: DeletionResults, e
     document = deletions.ledger.desired_of(unit)
     fix = "to tear the unit down, change the policy in a separate commit first"
     if document is not None and document.deletion is not None:
+        # `cancel_step` reads `is_declared` only for a requested or started teardown, which is the case checked here.
         cancel = cancel_step(document, is_declared=deletions.is_torn_down_although_declared(unit))
         forget = command("state forget", environment, unit=unit)
         fix = Sentence("to keep the unit, ", cancel, "; to stop managing its resources, run ", forget, f"; {fix}")

@@ -66,7 +66,7 @@ class TeardownAgenda:
         # A unit that is still in use would not start if it were approved, so it does not count as awaiting approval.
         unapproved = self._remaining_with(TeardownStatus.UNAPPROVED)
         awaiting_approval = [name for name in unapproved if self.coordinator.check_consumers(name)]
-        is_fail_fast = self._permissions.stops_at_waits
+        is_fail_fast = self._permissions.fail_fast
         if awaiting_approval and is_fail_fast:
             return []
 
@@ -176,7 +176,7 @@ class TeardownAgenda:
             if name in self._loaded and self._check_start(name):
                 unblocked.ready.append(name)
         elif status is TeardownStatus.UNAPPROVED and self.coordinator.check_consumers(name):
-            unblocked.stops = self._permissions.stops_at_waits  # --fail-fast
+            unblocked.stops = self._permissions.fail_fast  # --fail-fast
 
     def _record_end(self, ended: Ended) -> Checkpoint:
         """Record whether a teardown is now in progress, and return its result."""

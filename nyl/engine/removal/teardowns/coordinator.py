@@ -11,7 +11,7 @@ the next unit:
 
 1. `smoke` gets the status RELEASE. Its records are deleted from the *ledger*, the run's working copy of nyl's state.
 2. `app` is READY for its teardown, because `smoke` is gone.
-3. `db` is BEHIND, because it waits for `app`.
+3. `db` is AFTER_CONSUMERS, because it waits for `app`.
 
 The decisions are kept in `record`, from which the report is made. The coordinator starts no teardown itself. Once its
 caller has torn down `app`, `unblock_producers` returns `db`, and `decide_and_apply_one` finds `db` READY.
@@ -87,7 +87,7 @@ class DeletionCoordinator:
 
         unit = LeavingUnit(document, self._check_effect(document), consumers, graph.unfinished_before(name))
         decided = self._decide(unit)
-        if decided.decision.status is TeardownStatus.WAITING:  # for a consumer's teardown, until a later run
+        if decided.decision.status is TeardownStatus.AFTER_UNFINISHED_TEARDOWN:
             graph.pass_on_unfinished(name)
         self._record(unit, decided)
         self.ledger.apply(decided.edits)

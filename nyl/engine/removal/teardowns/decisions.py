@@ -38,7 +38,7 @@ from nyl.engine.rules.runs.ledger import Edits, Ledger
 from nyl.project.templating.units import approval_policy
 from nyl.state.model.documents import DesiredUnit
 
-_MAY_START_IN_THIS_RUN = (*READY_OR_UNAPPROVED, TeardownStatus.BEHIND)
+_MAY_START_IN_THIS_RUN = (*READY_OR_UNAPPROVED, TeardownStatus.AFTER_CONSUMERS)
 """The statuses of a teardown that is permitted, lacks only an approval, or waits only for its consumers' deletions."""
 
 
@@ -163,7 +163,7 @@ class TeardownDecider:
             held=self._ledger.is_held(name),
             consumers=tuple(sorted(unit.leaving_consumers)),
             waiting=tuple(sorted(unit.unfinished_teardowns)),
-            policy=approval_policy(document.resolved_spec),
+            approval_setting=approval_policy(document.resolved_spec),
             unapproved_digest=self._ledger.unapproved_digests.get(name),
             review=self._review(unit),
             declared=self._removals.declared_kinds.get(name) == recorded_kind,

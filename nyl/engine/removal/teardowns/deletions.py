@@ -38,7 +38,10 @@ class DeletionResults(Struct, frozen=True, dict=True):
     """The results of each step of a run's deletions."""
 
     ledger: Ledger
-    """The run's working copy of nyl's state. `snapshot` is the state before the run, and `takeover` has dead runs."""
+    """The run's working copy of nyl's state. `snapshot` is the state before the run.
+
+    `takeover` has the results that this run recovered from dead runs.
+    """
     removals: RemovalFindings
     record: TeardownRecord
     outcome: RunOutcome
@@ -63,8 +66,8 @@ class DeletionResults(Struct, frozen=True, dict=True):
             if is_held_and_undeployed or is_tombstone(document):
                 yield name, document
 
-    def left_undeployed(self) -> tuple[str, ...]:
-        """Return the undeployed units that left and are not held. The run deletes their documents in step 1."""
+    def removed_while_undeployed(self) -> tuple[str, ...]:
+        """Return the undeployed units that are no longer declared, and whose documents the run deleted in step 1."""
         return tuple(name for name in self.marks.having(LifecycleChange.DROPPED) if not self.is_declared(name))
 
     def released_tombstones(self) -> tuple[str, ...]:
@@ -80,7 +83,7 @@ class DeletionResults(Struct, frozen=True, dict=True):
         return name in self.marks.transitions
 
     def never_ran(self, name: str) -> bool:
-        """Return whether a unit needed no teardown, because it was recorded for an execution that never started."""
+        """Return whether a unit needed no teardown, because step 2 found that its execution never started."""
         return name in self.record.never_ran
 
     def is_torn_down_although_declared(self, name: str) -> bool:
@@ -98,7 +101,7 @@ class DeletionResults(Struct, frozen=True, dict=True):
             return LeavingEffect.RETAIN
         return self.record.effect_of(self.removals.drivers, document)
 
-    def detail_of(self, name: str) -> str:
+    def decision_reason(self, name: str) -> str:
         """Return the reason for a unit's teardown decision."""
         if self.record.decisions[name].status is TeardownStatus.HELD:
             return describe_held_unit(self._held_document(name), self.observed_of(name)) or HELD_DETAIL
@@ -110,6 +113,7 @@ class DeletionResults(Struct, frozen=True, dict=True):
         declared_kind = self.marks.declared_kinds.get(name)
         if document is None or declared_kind == (document.unit.api_version, document.unit.kind):
             return document
+        # `with_pending` copies the change into the document's hold. A leaving unit has no execution key to compare.
         delayed_change = HeldDeclaration(self.removals.facts.source_commit, declared_kind, key=None)
         return with_pending(document, delayed_change)
 
@@ -136,14 +140,14 @@ class DeletionResults(Struct, frozen=True, dict=True):
         return observed.receipt.run if observed.receipt else None
 
     @property
-    def details(self) -> dict[str, object]:
+    def summary_fields(self) -> dict[str, object]:
         """The fields that the deletions add to the transition commit's summary."""
         dead_runs = self.ledger.takeover
-        overridden_consumers = self.record.overridden_consumers
+        allowed_dependents = self.record.overridden_consumers
         fields: dict[str, object] = {
             "released": self.released,
             "retained": dict(sorted((self.spared | self.record.retained).items())),
-            "allowDependents": {name: list(consumers) for name, consumers in sorted(overridden_consumers.items())},
+            "allowDependents": {name: list(consumers) for name, consumers in sorted(allowed_dependents.items())},
             "incomplete": self.incomplete,
             # If a teardown had to wait for its resources to disappear, this shows how their removal was confirmed.
             "confirmedRemoval": dict(sorted({**dead_runs.confirmed, **self.record.confirmed}.items())),

@@ -3,7 +3,7 @@
 For `nyl teardown -e dev --unit db`, the caller takes these steps:
 
 1. `requested_units` checks that nyl's state has `db`.
-2. `requested_removals` describes the leaving units. With --all, it reads from the source which ones must be kept.
+2. `findings_for_request` describes the leaving units. With --all, it reads from the source which ones must be kept.
 3. `checks_for_request` collects the options and lookups that can stop a teardown.
 4. `decide_requests` returns the edits that record the *request* in the desired document of `db`.
 5. With --all, `hold_undeployed_units` returns the edits that hold the units that never ran.
@@ -51,22 +51,23 @@ def requested_units(ledger: Ledger, named: frozenset[str] | None) -> frozenset[s
     return named
 
 
-def requested_removals(
+def findings_for_request(
     facts: RunFacts, ledger: Ledger, environment: Environment, recorded: RecordedUnits, options: TeardownOptions
 ) -> RemovalFindings:
-    """Return the removals of `nyl teardown`. With --all, this reads the source, and may raise NylError."""
+    """Describe the units that `nyl teardown` removes. With --all, this reads the source, and may raise NylError."""
     workspace = recorded.workspace
     drivers = recorded_drivers(workspace, environment.name)
     declared_kinds = declared_kinds_in(ledger.documents)
     if not options.everything:
         return RemovalFindings(facts, drivers, declared_kinds)
-    # --all skips `db` if it has Retain, or if it is a script with a *twin*: one that stays, and has the same resources.
+    # --all skips `db` if its `deletionPolicy` is Retain. It also skips a script that has a *twin*, which is another
+    # unit that stays and appears to manage the same resources.
     protected = find_protected_units(workspace, environment, ledger, drivers, recorded.source_commit)
-    # Only a removed script's teardown stops for a twin, so treat these scripts as no longer declared.
-    declared_kinds = {name: kind for name, kind in declared_kinds.items() if name not in protected.twins}
-    return RemovalFindings(
-        facts, replace(drivers, policies=protected.policies), declared_kinds, similar_units=protected.twins
-    )
+    # A twin stops only the teardown of an undeclared unit, so the scripts with a twin must not count as declared.
+    declared_without_twin = {name: kind for name, kind in declared_kinds.items() if name not in protected.twins}
+    deletion_policies = protected.policies  # `drivers` uses them to decide whether a unit is torn down or retained.
+    drivers = replace(drivers, policies=deletion_policies)
+    return RemovalFindings(facts, drivers, declared_without_twin, similar_units=protected.twins)
 
 
 def checks_for_request(
@@ -84,7 +85,7 @@ def checks_for_request(
         permissions=permissions,
         review=None,  # The command has neither --plan nor a source commit that a newer one could supersede.
         other_environments=OtherEnvironments(states, environment.name, environments, is_dry_run=runner is None),
-        declared_consumers=NoDeclaredConsumers(),
+        declared_consumers=NoDeclaredConsumers(),  # The command finds consumers in nyl's state, not in the source.
         check_exclusions=exclusion_check(workspace, environment, find_commits),
         preview=runner.preview if runner else None,
     )
@@ -99,7 +100,7 @@ def decide_requests(removals: RemovalFindings, ledger: Ledger, units: Set[str], 
     for name in sorted(units & ledger.documents.keys()):
         document = mark_for_request(ledger, name, options, removals.drivers, removals.similar_units.get(name))
         needs_teardown = document.deletion is not None and document.deletion.intent is DeletionIntent.TEARDOWN
-        # --unit asks for a teardown whatever the deletion policy is, even of a unit that has none.
+        # --unit asks for a teardown whatever the deletion policy is, even if the unit's driver cannot tear it down.
         if needs_teardown and not removals.drivers.tears_down(document):
             raise _unsupported(ledger.snapshot.environment, name, document.unit.kind)
         if document != ledger.desired_of(name):  # A repeated request writes nothing.

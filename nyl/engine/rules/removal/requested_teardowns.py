@@ -35,10 +35,10 @@ from nyl.state.model.documents import (
 _REJECTED = (
     TeardownStatus.HAS_DEPENDENTS,  # A unit that stays depends on it.
     TeardownStatus.PROTECTS_PRODUCERS,  # It keeps its resources, but stays in the state to protect its producers.
-    TeardownStatus.UNREADY,  # Its teardown would be incomplete.
+    TeardownStatus.HAS_OBSTACLES,  # Its teardown would be incomplete.
     TeardownStatus.BROKEN,  # It has an error, such as a missing driver.
 )
-_WAITS_FOR_CONSUMERS = (TeardownStatus.BEHIND, TeardownStatus.WAITING)
+_WAITS_FOR_CONSUMERS = (TeardownStatus.AFTER_CONSUMERS, TeardownStatus.AFTER_UNFINISHED_TEARDOWN)
 """The statuses of a teardown that waits for those of its consumers, which the decision lists as `others`."""
 
 

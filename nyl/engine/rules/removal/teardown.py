@@ -1,13 +1,15 @@
 """Decide whether the deletion of a unit that leaves its environment may proceed.
 
 Suppose that `app` uses `db`, and a commit removes both. Until a run has --allow-teardown, `decide_teardown` returns
-UNPERMITTED for both. It then returns READY for `app`, and BEHIND for `db`, because consumers are torn down first.
+UNPERMITTED for both. It then returns READY for `app`, and AFTER_CONSUMERS for `db`, which must go last.
 
 If `app` stays instead, it is a *dependent*: a consumer that keeps its resources. Finding dependents needs a fetch, so
 that is a second step. `block_for_dependents` then changes the decision on `db` from READY to HAS_DEPENDENTS.
 
-A teardown is *requested* if a person has run `nyl teardown` for the unit. It then needs no --allow-teardown. A `Stop`
-is the reason for a wait as the report shows it: a cause, a text, and the options that would end the wait.
+A teardown is *requested* if a person has run `nyl teardown` for the unit. It then needs no --allow-teardown.
+
+The engine acts on a decision's `status`. Reports show its `stop`, which combines a `Cause` for programs, the `reason`
+for people, and the options that would end the wait.
 """
 
 from collections.abc import Mapping, Sequence
@@ -59,14 +61,14 @@ class TeardownStatus(Enum):
     """The teardown needs --allow-teardown."""
     UNAPPROVED = "unapproved"
     """The deletion needs --approve, or a new review of its plan."""
-    UNREADY = "unready"
+    HAS_OBSTACLES = "unready"
     """The teardown needs --allow-incomplete, because the driver has listed obstacles to a complete teardown."""
     UNREQUESTED = "unrequested"
     """The teardown needs `nyl teardown --unit`, because it was interrupted or may delete someone else's resources."""
 
-    BEHIND = "behind"
+    AFTER_CONSUMERS = "behind"
     """The unit's leaving consumers must be removed first, which can still happen in this run."""
-    WAITING = "waiting"
+    AFTER_UNFINISHED_TEARDOWN = "waiting"
     """A consumer's teardown has started but cannot finish in this run, for example because it waits for Argo CD."""
     HAS_DEPENDENTS = "has-dependents"
     """A consumer that keeps its resources still uses the unit."""
@@ -95,9 +97,9 @@ _WHY_BY_DELETION_REASON = {
 }
 _CAUSE_BY_STATUS = {
     TeardownStatus.UNPERMITTED: Cause.TEARDOWN_NOT_ALLOWED,
-    TeardownStatus.BEHIND: Cause.LEAVING_CONSUMER,
-    TeardownStatus.WAITING: Cause.TEARDOWN_WAIT,
-    TeardownStatus.UNREADY: Cause.INCOMPLETE_TEARDOWN,
+    TeardownStatus.AFTER_CONSUMERS: Cause.LEAVING_CONSUMER,
+    TeardownStatus.AFTER_UNFINISHED_TEARDOWN: Cause.TEARDOWN_WAIT,
+    TeardownStatus.HAS_OBSTACLES: Cause.INCOMPLETE_TEARDOWN,
     TeardownStatus.HAS_DEPENDENTS: Cause.IN_USE,
     TeardownStatus.HELD: Cause.HELD,
     TeardownStatus.FAILED: Cause.FAILED,
@@ -148,11 +150,11 @@ class TeardownFacts(Struct, frozen=True):
     recovery: RecoveryPolicy = RecoveryPolicy.MANUAL  # CONVERGE if the execution is safe to repeat
     held: bool = False
     consumers: tuple[str, ...] = ()
-    """The consumers that are leaving too, but are not yet removed. They make the unit BEHIND."""
+    """The consumers that are leaving too, but are not yet removed."""
     waiting: tuple[str, ...] = ()
-    """The direct or indirect consumers whose teardown continues in a later run. They make the unit WAITING."""
-    policy: ApprovalPolicy | None = None
-    """The unit's recorded `approval` setting. If it is set at all, the teardown needs a manual approval."""
+    """The direct or indirect consumers whose teardown continues in a later run."""
+    approval_setting: ApprovalPolicy | None = None
+    """The unit's recorded `approval`. A teardown is destructive, so every setting requires an approval for it."""
     unapproved_digest: str | None = None
     """The new change digest, if this run has planned the teardown and the digest differs from the approved one."""
     review: ReviewDecision = ReviewDecision()
@@ -176,8 +178,8 @@ class TeardownPermissions(Struct, frozen=True):
     allow_dependents: bool = False
     allow_incomplete: bool = False
     approved: Mapping[str, Consent] = {}
-    stops_at_waits: bool = False
-    """From --fail-fast: a missing approval stops later teardowns."""
+    fail_fast: bool = False
+    """Whether a missing approval stops later teardowns."""
     allow_teardown_of: frozenset[str] = frozenset()
     """Units that may be torn down without `allow_teardown`."""
     needs_approvals: bool = True
@@ -208,8 +210,24 @@ def decide_teardown(
     blocked = _needs_recovery(facts) or _needs_request(facts) or _used_by_retained_unit(facts)
     if blocked:
         return blocked
+    return _decide_from_options(
+        facts,
+        allow_teardown=allow_teardown,
+        allow_incomplete=allow_incomplete,
+        approval=approval,
+        needs_approvals=needs_approvals,
+    )
 
-    # Find the options that the teardown needs, so that any wait can name them.
+
+def _decide_from_options(
+    facts: TeardownFacts,
+    *,
+    allow_teardown: bool,
+    allow_incomplete: bool,
+    approval: Consent | None,
+    needs_approvals: bool,
+) -> TeardownDecision:
+    """Decide on a teardown that the command's options may allow. Only these decisions have `needed_options`."""
     document = facts.document
     subject = _approval_subject(facts)
     approval_missing = None
@@ -230,7 +248,9 @@ def decide_teardown(
         # If a consumer's teardown continues in a later run, report that wait, because --allow-teardown would not help.
         decision = _wait_for_later_run(facts) or TeardownDecision(TeardownStatus.UNPERMITTED, reason)
     elif obstacles and not may_be_incomplete:
-        decision = TeardownDecision(TeardownStatus.UNREADY, f"its teardown would be incomplete: {'; '.join(obstacles)}")
+        decision = TeardownDecision(
+            TeardownStatus.HAS_OBSTACLES, f"its teardown would be incomplete: {'; '.join(obstacles)}"
+        )
     elif approval_missing is not None:
         decision = _unapproved(approval_missing)
     else:
@@ -274,7 +294,7 @@ def queued_deletions(decisions: Mapping[str, TeardownDecision]) -> frozenset[str
     proceeding: set[str] = set()
     queued: set[str] = set()
     for unit, decision in decisions.items():
-        if decision.status is TeardownStatus.BEHIND and proceeding.issuperset(decision.others):
+        if decision.status is TeardownStatus.AFTER_CONSUMERS and proceeding.issuperset(decision.others):
             queued.add(unit)
         if decision.status in _PROCEEDS or unit in queued:
             proceeding.add(unit)
@@ -303,10 +323,10 @@ def _needed_options(facts: TeardownFacts, *, needs_approval: bool) -> NeededOpti
 def _approval_subject(facts: TeardownFacts) -> ApprovalSubject:
     document = facts.document
     # If someone has changed the unit with `nyl exec`, the approval must include a digest, whatever the unit declares.
-    policy = effective_policy(facts.policy, facts.observed)
+    setting = effective_policy(facts.approval_setting, facts.observed)
     changed_with_exec = repair_of(facts.observed) is not None
     return ApprovalSubject(
-        document.execution_key, document.unit.uid, policy, facts.unapproved_digest, changed_with_exec
+        document.execution_key, document.unit.uid, setting, facts.unapproved_digest, changed_with_exec
     )
 
 
@@ -348,14 +368,16 @@ def _wait_for_consumers(facts: TeardownFacts) -> TeardownDecision | None:
         return _wait_for_later_run(facts)
     if not facts.consumers:
         return None
-    return TeardownDecision(TeardownStatus.BEHIND, f"waits for {', '.join(facts.consumers)}", facts.consumers)
+    return TeardownDecision(TeardownStatus.AFTER_CONSUMERS, f"waits for {', '.join(facts.consumers)}", facts.consumers)
 
 
 def _wait_for_later_run(facts: TeardownFacts) -> TeardownDecision | None:
     if not facts.waiting:
         return None
     named = ", ".join(facts.waiting)
-    return TeardownDecision(TeardownStatus.WAITING, f"waits for the teardown of {named}", facts.waiting)
+    return TeardownDecision(
+        TeardownStatus.AFTER_UNFINISHED_TEARDOWN, f"waits for the teardown of {named}", facts.waiting
+    )
 
 
 def _needs_recovery(facts: TeardownFacts) -> TeardownDecision | None:
@@ -382,10 +404,10 @@ def _needs_recovery(facts: TeardownFacts) -> TeardownDecision | None:
 
 
 def _approval_requirement(facts: TeardownFacts) -> Stop | None:
-    """Return why the teardown needs an approval: a change with `nyl exec` or, until it starts, the unit's policy."""
+    """Return why the teardown needs an approval: a change with `nyl exec` or, until it starts, `approval`."""
     if repair := repair_of(facts.observed):
         return approval_stop(Cause.REPAIRED, repair_approval_reason(repair))
-    if facts.policy is None or is_in_progress(facts.document):
+    if facts.approval_setting is None or is_in_progress(facts.document):
         return None
     return MANUAL_APPROVAL
 

@@ -14,7 +14,11 @@ ProducersByUnit = Mapping[str, frozenset[str]]
 
 
 def teardown_order(producers: ProducersByUnit) -> tuple[str, ...]:
-    """Sort consumers before producers, then by name. A cycle is broken at its alphabetically first unit."""
+    """Sort consumers before producers, then by name.
+
+    If a cycle leaves no unit without a consumer, the alphabetically first remaining unit is next, even if that unit is
+    only a producer of the cycle.
+    """
     consumers = dependents_of(producers)
     remaining = set(producers)
     order = list[str]()
@@ -37,8 +41,16 @@ class LeavingGraph:
     """Tracks which leaving units wait for which while their deletions complete.
 
     It also tracks the *unfinished* teardowns: those that have started and continue in a later run, as when Argo CD
-    still has to remove the workloads of `app`. If `app` uses `db` and `db` uses `net`, both then wait for that of
-    `app`.
+    still has to remove the workloads of `app`. If `app` uses `db` and `db` uses `net`, then `db` and `net` wait
+    for the teardown of `app`.
+
+    Visit consumers before their producers, and call these methods for each unit:
+
+    1. `wait`.
+    2. `note_unfinished`, if the unit's own teardown is unfinished.
+    3. `unfinished_before`, to find the unfinished teardowns that the unit waits for.
+    4. `pass_on_unfinished`, if the unit waits for those teardowns or the run skips the unit.
+    5. `complete`, once the unit is removed or retained.
     """
 
     def __init__(self, producers: ProducersByUnit, leaving: Set[str]) -> None:
@@ -63,7 +75,7 @@ class LeavingGraph:
         self._unfinished[unit] = frozenset({unit})
 
     def unfinished_before(self, unit: str) -> frozenset[str]:
-        """Return the unfinished teardowns that a unit waits for. Call `wait` for the unit first."""
+        """Return the unfinished teardowns that a unit waits for."""
         return frozenset(name for consumer in self._awaited[unit] for name in self._unfinished.get(consumer, ()))
 
     def pass_on_unfinished(self, unit: str) -> None:
@@ -106,22 +118,22 @@ def waits_for(
 
 def protecting_units(
     producers: Mapping[str, Set[str]],
-    order: Iterable[str],
+    producers_first: Iterable[str],
     keeping: Set[str],
-    torn_down: Set[str],
+    to_tear_down: Set[str],
     elsewhere: Mapping[str, Sequence[str]] | None = None,
 ) -> dict[str, tuple[str, ...]]:
     """Map each unit that must stay in the state to the producers that it protects from a teardown.
 
-    Suppose that `nyl teardown --all` keeps the resources of `db`, which uses `net`. A released unit leaves no record of
-    its producers, so a repeated command would destroy `net`. The result is `{"db": ("net",)}`, and `db` stays recorded.
+    Suppose that `nyl teardown --all` keeps the resources of `app`, which uses `db`. A released unit leaves no record of
+    its producers, so a repeated command would destroy `db`. The result is `{"app": ("db",)}`, and `app` stays recorded.
 
-    Here, `keeping` has `db`, and `torn_down` has `net`. `order` lists producers first, and `elsewhere` has each unit's
-    producers in other environments.
+    Here, `keeping` has `app`, and `to_tear_down` has `db`. `producers_first` is the reverse of `teardown_order`, and
+    `elsewhere` has each unit's producers in other environments.
     """
     protects: dict[str, tuple[str, ...]] = {}
-    for unit in order:
-        protected = sorted(name for name in producers[unit] if name in torn_down or name in protects)
+    for unit in producers_first:
+        protected = sorted(name for name in producers[unit] if name in to_tear_down or name in protects)
         protected += (elsewhere or {}).get(unit, ())
         if unit in keeping and protected:
             protects[unit] = tuple(protected)
@@ -131,7 +143,7 @@ def protecting_units(
 def needed_producers(producers: ProducersByUnit, protects: Mapping[str, Iterable[str]]) -> dict[str, tuple[str, ...]]:
     """Map each direct or indirect producer to the units that protect it.
 
-    `protects` maps each protecting unit to its direct producers, so `{"db": ("net",)}` becomes `{"net": ("db",)}`.
+    `protects` maps each protecting unit to its direct producers, so `{"app": ("db",)}` becomes `{"db": ("app",)}`.
     """
     needed_by: dict[str, tuple[str, ...]] = {}
     for unit, direct in sorted(protects.items()):

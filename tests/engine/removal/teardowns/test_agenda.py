@@ -32,7 +32,7 @@ from tests.engine.removal.estates import ALLOWED, FACTS, REMOVED, agenda, deploy
 from tests.engine.rules.tables import STARTED, deleting, table, with_identity, with_spec
 
 OVERRIDING = replace(ALLOWED, allow_dependents=True)
-FAIL_FAST = replace(ALLOWED, stops_at_waits=True)
+FAIL_FAST = replace(ALLOWED, fail_fast=True)
 SHOP = Consumer("shop", "prod")
 HELD = NylError(Code.UNIT_HELD, "It is excluded.", "remove the exclusion")
 
@@ -60,7 +60,7 @@ def with_manual_approval(estate: Estate, name: str) -> Estate:
 def test_a_producer_starts_as_soon_as_its_consumer_is_removed() -> None:
     queue = agenda(pair())
     assert queue.ready(()) == ["top"]
-    assert queue.record.having(TeardownStatus.BEHIND) == ("base",)
+    assert queue.record.having(TeardownStatus.AFTER_CONSUMERS) == ("base",)
     assert finish(queue, "top") == Unblocked(["base"])
 
 
@@ -254,7 +254,7 @@ def test_a_decommission_treats_a_held_twin_as_no_longer_declared(monkeypatch) ->
     monkeypatch.setattr(requests, "recorded_drivers", lambda *_: RecordedDrivers(lambda _: COMMAND))
     monkeypatch.setattr(requests, "find_protected_units", lambda *_: SimpleNamespace(policies={}, twins={"a": None}))
     source = SimpleNamespace(name="dev", workspace=None, source_commit=None)
-    removals = requests.requested_removals(FACTS, estate.ledger(), source, source, SimpleNamespace(everything=True))
+    removals = requests.findings_for_request(FACTS, estate.ledger(), source, source, SimpleNamespace(everything=True))
     assert list(removals.leaving_units(estate.ledger())) == ["a"]
 
 

@@ -153,7 +153,7 @@ def test_a_teardown_that_would_change_something_else_did_not_begin() -> None:
 
 def test_with_fail_fast_nothing_is_torn_down_after_a_wait_for_an_approval() -> None:
     estate = careful()
-    ended = estate.run(permissions=replace(ALLOWED, stops_at_waits=True))
+    ended = estate.run(permissions=replace(ALLOWED, fail_fast=True))
     assert (estate.ran, set(results(ended).values())) == ([], {"pending-teardown"})
 
 

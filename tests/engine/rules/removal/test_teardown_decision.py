@@ -70,7 +70,7 @@ UNCERTAIN = replace(uncertain(), work=Work.TEARDOWN)
         "held and started": (facts(STARTED, held=True), "held", "held"),
         "held and retained": (facts(effect=RETAIN, held=True), "held", "held"),
         "held with every other obstacle": (
-            unready(OMISSION, held=True, policy=BY_KEY, observed=REPAIRED),
+            unready(OMISSION, held=True, approval_setting=BY_KEY, observed=REPAIRED),
             "held",
             "held",
         ),
@@ -115,16 +115,16 @@ UNCERTAIN = replace(uncertain(), work=Work.TEARDOWN)
             "ready",
         ),
         "only its execution is idempotent": (facts(STARTED, UNCERTAIN, recovery=CONVERGE), "uncertain", "uncertain"),
-        "manual approval": (facts(policy=BY_KEY), "unapproved", "unpermitted"),
-        "manual approval, requested": (facts(REQUESTED, policy=BY_KEY), "unapproved", "unapproved"),
+        "manual approval": (facts(approval_setting=BY_KEY), "unapproved", "unpermitted"),
+        "manual approval, requested": (facts(REQUESTED, approval_setting=BY_KEY), "unapproved", "unapproved"),
         "manual approval, and a consumer is leaving": (
-            facts(policy=BY_KEY, consumers=WEB),
+            facts(approval_setting=BY_KEY, consumers=WEB),
             "unapproved",
             "unpermitted",
         ),
-        "manual approval, started": (facts(STARTED, policy=BY_KEY), "ready", "ready"),
-        "manual approval, retried": (facts(STARTED, RETRYABLE, policy=BY_KEY), "ready", "ready"),
-        "manual approval, retained": (facts(policy=BY_KEY, effect=RETAIN), "retain", "retain"),
+        "manual approval, started": (facts(STARTED, approval_setting=BY_KEY), "ready", "ready"),
+        "manual approval, retried": (facts(STARTED, RETRYABLE, approval_setting=BY_KEY), "ready", "ready"),
+        "manual approval, retained": (facts(approval_setting=BY_KEY, effect=RETAIN), "retain", "retain"),
         "its plan differs from the approved one": (facts(unapproved_digest=KEY), "unapproved", "unpermitted"),
         "repaired": (facts(observed=REPAIRED), "unapproved", "unpermitted"),
         "repaired, requested": (facts(REQUESTED, observed=REPAIRED), "unapproved", "unapproved"),
@@ -134,7 +134,7 @@ UNCERTAIN = replace(uncertain(), work=Work.TEARDOWN)
         "incomplete": (unready(OMISSION), "unready", "unpermitted"),
         "incomplete, requested": (unready(REQUESTED), "unready", "unready"),
         "incomplete, started": (unready(STARTED), "ready", "ready"),
-        "incomplete, manual approval": (unready(OMISSION, policy=BY_KEY), "unready", "unpermitted"),
+        "incomplete, manual approval": (unready(OMISSION, approval_setting=BY_KEY), "unready", "unpermitted"),
         "incomplete, and a consumer is leaving": (unready(OMISSION, consumers=WEB), "unready", "unpermitted"),
         "incomplete, released": (unready(OMISSION, effect=RELEASE), "release", "release"),
     },
@@ -183,13 +183,17 @@ def test_a_teardown_that_could_not_complete_starts_once_an_operator_accepts_that
 @pytest.mark.parametrize(
     ("case", "approval", "status"),
     [
-        (facts(policy=BY_KEY), GIVEN, TeardownStatus.READY),
-        (facts(policy=BY_KEY), replace(GIVEN, uid="uid-before"), TeardownStatus.UNAPPROVED),
-        (facts(policy=BY_KEY), replace(GIVEN, key=OTHER_KEY), TeardownStatus.UNAPPROVED),
-        (facts(policy=REVIEWED), GIVEN, TeardownStatus.UNAPPROVED),
-        (facts(policy=REVIEWED), replace(GIVEN, digest=KEY), TeardownStatus.READY),
-        (facts(policy=REVIEWED, unapproved_digest=OTHER_KEY), replace(GIVEN, digest=KEY), TeardownStatus.UNAPPROVED),
-        (facts(STARTED, policy=REVIEWED), GIVEN, TeardownStatus.READY),
+        (facts(approval_setting=BY_KEY), GIVEN, TeardownStatus.READY),
+        (facts(approval_setting=BY_KEY), replace(GIVEN, uid="uid-before"), TeardownStatus.UNAPPROVED),
+        (facts(approval_setting=BY_KEY), replace(GIVEN, key=OTHER_KEY), TeardownStatus.UNAPPROVED),
+        (facts(approval_setting=REVIEWED), GIVEN, TeardownStatus.UNAPPROVED),
+        (facts(approval_setting=REVIEWED), replace(GIVEN, digest=KEY), TeardownStatus.READY),
+        (
+            facts(approval_setting=REVIEWED, unapproved_digest=OTHER_KEY),
+            replace(GIVEN, digest=KEY),
+            TeardownStatus.UNAPPROVED,
+        ),
+        (facts(STARTED, approval_setting=REVIEWED), GIVEN, TeardownStatus.READY),
         (facts(observed=REPAIRED), GIVEN, TeardownStatus.UNAPPROVED),
         (facts(observed=REPAIRED), replace(GIVEN, digest=KEY), TeardownStatus.READY),
         (facts(STARTED, observed=REPAIRED), GIVEN, TeardownStatus.UNAPPROVED),
@@ -216,7 +220,7 @@ def test_a_teardown_starts_with_an_approval_of_its_incarnation(
         (TeardownStatus.READY, OMISSION, (), TeardownStatus.READY),
         (TeardownStatus.READY, STARTED, (Consumer("worker"),), TeardownStatus.READY),
         (TeardownStatus.UNAPPROVED, OMISSION, (Consumer("worker"),), TeardownStatus.HAS_DEPENDENTS),
-        (TeardownStatus.BEHIND, OMISSION, (Consumer("worker"),), TeardownStatus.BEHIND),
+        (TeardownStatus.AFTER_CONSUMERS, OMISSION, (Consumer("worker"),), TeardownStatus.AFTER_CONSUMERS),
     ],
 )
 def test_a_remaining_consumer_blocks_a_teardown(
@@ -234,7 +238,7 @@ def test_a_teardown_that_waited_reports_that_it_continues() -> None:
 
 def test_units_that_wait_only_for_deleted_units_are_deleted_in_the_same_run() -> None:
     def behind(*others: str) -> TeardownDecision:
-        return TeardownDecision(TeardownStatus.BEHIND, others=others)
+        return TeardownDecision(TeardownStatus.AFTER_CONSUMERS, others=others)
 
     decisions = {
         "top": TeardownDecision(TeardownStatus.READY),
@@ -251,8 +255,8 @@ def test_units_that_wait_only_for_deleted_units_are_deleted_in_the_same_run() ->
     "case, needs_approvals, expected",
     {
         "automatic": (facts(), True, (False, False)),
-        "manual": (facts(policy=BY_KEY), True, (True, False)),
-        "manual, in a preview": (facts(policy=BY_KEY), False, (False, False)),
+        "manual": (facts(approval_setting=BY_KEY), True, (True, False)),
+        "manual, in a preview": (facts(approval_setting=BY_KEY), False, (False, False)),
         "its driver plans": (facts(has_plan=True), True, (False, True)),
         "it was planned again": (facts(unapproved_digest=OTHER_KEY), True, (True, True)),
     },
@@ -266,7 +270,7 @@ def test_a_stop_tells_whether_the_teardown_needs_an_approval_and_has_a_plan(case
     "case, has_grant",
     {
         "unpermitted": (facts(), True),
-        "unapproved": (facts(REQUESTED, policy=BY_KEY), True),
+        "unapproved": (facts(REQUESTED, approval_setting=BY_KEY), True),
         "behind a consumer": (facts(REQUESTED, consumers=WEB), False),
         "not in the reviewed plan": (facts(review=UNREVIEWED), False),
         "an approval overrides the reviewed plan": (
@@ -279,7 +283,7 @@ def test_a_stop_offers_options_only_if_they_would_start_the_teardown(case, has_g
     assert (decide_teardown(case, allow_teardown=False).stop.lifted_by is not None) is has_grant
 
 
-@table("case, has_reason", {"automatic": (facts(), False), "manual": (facts(policy=BY_KEY), True)})
+@table("case, has_reason", {"automatic": (facts(), False), "manual": (facts(approval_setting=BY_KEY), True)})
 def test_an_unpermitted_teardown_also_says_that_it_needs_an_approval(case, has_reason):
     assert bool(decide_teardown(case, allow_teardown=False).reason) is has_reason
 

@@ -149,14 +149,14 @@ def test_once_it_is_deleted_a_unit_that_is_to_be_held_has_a_held_file_without_an
 def test_a_unit_that_waits_for_a_rejected_unit_is_rejected_with_it() -> None:
     decisions = {
         "top": TeardownDecision(TeardownStatus.HAS_DEPENDENTS, others=("prod/shop",)),
-        "middle": TeardownDecision(TeardownStatus.BEHIND, others=("top",)),
-        "base": TeardownDecision(TeardownStatus.BEHIND, others=("middle",)),
+        "middle": TeardownDecision(TeardownStatus.AFTER_CONSUMERS, others=("top",)),
+        "base": TeardownDecision(TeardownStatus.AFTER_CONSUMERS, others=("middle",)),
         "lost": TeardownDecision(TeardownStatus.BROKEN),
         "free": TeardownDecision(TeardownStatus.READY),
-        "unready": TeardownDecision(TeardownStatus.UNREADY),
-        "later": TeardownDecision(TeardownStatus.WAITING, others=("site",)),
+        "unready": TeardownDecision(TeardownStatus.HAS_OBSTACLES),
+        "later": TeardownDecision(TeardownStatus.AFTER_UNFINISHED_TEARDOWN, others=("site",)),
         "twin": TeardownDecision(TeardownStatus.UNREQUESTED),
-        "twin's producer": TeardownDecision(TeardownStatus.BEHIND, others=("twin",)),
+        "twin's producer": TeardownDecision(TeardownStatus.AFTER_CONSUMERS, others=("twin",)),
         "retained": TeardownDecision(TeardownStatus.PROTECTS_PRODUCERS),
         "denied": TeardownDecision(TeardownStatus.READY),
     }
