@@ -94,7 +94,7 @@ def command(
     if not skips_applications:
         applications_request = ApplicationsRequest(directory, name_and_content, target, offline)
     report = with_applications(project, applications_request, lambda: discover(project, units_request), write=write)
-    return emit(report, Form(output), as_text=lambda report: discovery_text(report, _units_text))
+    return emit(report, Form(output), as_text=lambda report: discovery_text(report, _units_text), secrets=())
 
 
 def _open_project(directory: Path) -> Workspace:

@@ -111,8 +111,8 @@ def _report_hooks(verb: str, output: str, act: Callable[[Repository], Mapping[st
     repository = Repository.discover(process.cwd, process.environ, process.clock)
     report = Report(ReportKind.OPERATION, operation=f"hooks-{verb}", details=act(repository))
     if verb == "install":
-        return emit(report, Form(output), as_text=_installed_text)
-    return emit(report, Form(output))
+        return emit(report, Form(output), as_text=_installed_text, secrets=())
+    return emit(report, Form(output), secrets=())
 
 
 def _installed_text(report: Report) -> str:

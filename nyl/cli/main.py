@@ -99,7 +99,7 @@ def _prepare_exit() -> None:
 def _fail(error: BaseException, words: list[str]) -> int:
     ignore_signals()
     report = Report(report_kind(words), diagnostics=diagnose(error, words), operation=operation_name(words))
-    return int(emit(report, Form.JSON if wants_json(words) else Form.TEXT, _report_files(words)))
+    return int(emit(report, Form.JSON if wants_json(words) else Form.TEXT, _report_files(words), secrets=()))
 
 
 def _report_files(words: list[str]) -> list[Target]:

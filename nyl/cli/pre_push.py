@@ -45,7 +45,9 @@ def command() -> Exit:
     """Validate every project in the working tree."""
     process = surroundings()
     repository = Repository.discover(process.cwd, process.environ, process.clock)
-    return worst([emit(_validate(process, project), Form.TEXT) for project in worktree_projects(repository)])
+    return worst(
+        [emit(_validate(process, project), Form.TEXT, secrets=()) for project in worktree_projects(repository)]
+    )
 
 
 def _show_plan(around: Surroundings, root: Path, checked: CheckedProject, remote: str) -> Exit:

@@ -64,7 +64,7 @@ def test_json_messages_are_reworded_only_for_annotations(tmp_path: Path, environ
     waits = warning(message=Sentence("web waits: ", NEW), unit="web")
     report = reconciled(unit("web", Result.AWAITING_APPROVAL, reason=NEW), diagnostics=(waits,))
     file = tmp_path / "report.json"
-    emit(report, Form.TEXT, [Target(file)], environ=environ)
+    emit(report, Form.TEXT, [Target(file)], environ=environ, secrets=())
     assert f'"message": "web waits: {quoted}"' in file.read_text()
     assert '"reason": "no receipt"' in file.read_text()
 

@@ -84,7 +84,7 @@ def _run_and_publish(
     except NylError as error:
         # Publish the error as the reconcile's report, so that the merged pull request gets a comment about it.
         report = Report(ReportKind.RECONCILE, diagnostics=error.diagnostics)
-        exit_code = emit(report, Form.TEXT, files.targets, environ=process.environ)
+        exit_code = emit(report, Form.TEXT, files.targets, environ=process.environ, secrets=())
         return publish(inputs, files, exit_code, process)
     if is_superseded:
         return _publish_superseded(inputs, files, process)
@@ -94,7 +94,7 @@ def _run_and_publish(
         empty_plan = skipped_plan(inputs.environments[0], process)
         # If this is None, as when an earlier merge added the environment, the real plan reports the missing state.
         if empty_plan is not None:
-            exit_code = emit(empty_plan, Form.TEXT, files.targets, environ=process.environ)
+            exit_code = emit(empty_plan, Form.TEXT, files.targets, environ=process.environ, secrets=())
             return publish(inputs, files, exit_code, process)
     if inputs.command is Command.RECONCILE and inputs.require_review is None:
         return _reconcile_seen_losses(inputs, files, process)

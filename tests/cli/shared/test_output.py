@@ -19,7 +19,7 @@ Captured = pytest.CaptureFixture[str]
 
 
 def test_the_table_is_on_stdout_and_diagnostics_are_below_it_on_stderr(capsys: Captured) -> None:
-    ended = emit(reconciled(unit("a", Result.UNCERTAIN), diagnostics=(warning(unit="a"),)), Form.TEXT)
+    ended = emit(reconciled(unit("a", Result.UNCERTAIN), diagnostics=(warning(unit="a"),)), Form.TEXT, secrets=())
     out, err = capsys.readouterr()
     assert ended is Exit.UNCERTAIN
     assert out.startswith("UNIT  KIND")
@@ -27,7 +27,7 @@ def test_the_table_is_on_stdout_and_diagnostics_are_below_it_on_stderr(capsys: C
 
 
 def test_json_on_stdout_is_the_whole_report(capsys: Captured) -> None:
-    emit(reconciled(unit("a"), diagnostics=(warning(unit="a"),)), Form.JSON)
+    emit(reconciled(unit("a"), diagnostics=(warning(unit="a"),)), Form.JSON, secrets=())
     out, err = capsys.readouterr()
     assert json.loads(out)["environments"]["dev"]["units"]["a"]["result"] == "current"
     assert err.startswith("warning NYL-UNIT-UNCERTAIN")
@@ -35,7 +35,7 @@ def test_json_on_stdout_is_the_whole_report(capsys: Captured) -> None:
 
 def test_a_diagnostic_that_was_also_reported_during_the_run_prints_once(capsys: Captured) -> None:
     both = warning(unit="a")
-    emit(reconciled(unit("a"), diagnostics=(both,)), Form.TEXT, received=[both, warning(Code.UNIT_LOG)])
+    emit(reconciled(unit("a"), diagnostics=(both,)), Form.TEXT, received=[both, warning(Code.UNIT_LOG)], secrets=())
     err = capsys.readouterr().err
     assert (err.count("NYL-UNIT-UNCERTAIN"), err.count("NYL-UNIT-LOG")) == (1, 1)
 
@@ -45,13 +45,13 @@ def test_several_environments_end_with_the_most_severe(capsys: Captured) -> None
         return EnvironmentReport(name, (UnitReport("a", "Command", result),), run="1")
 
     report = Report(ReportKind.RECONCILE, (dev("a", Result.FAILED), dev("b", Result.UNCERTAIN), dev("c", Result.HELD)))
-    assert emit(report, Form.TEXT) is Exit.UNCERTAIN
+    assert emit(report, Form.TEXT, secrets=()) is Exit.UNCERTAIN
 
 
 def test_a_report_file_holds_the_report_of_a_failure_too(tmp_path: Path) -> None:
     path = tmp_path / "report.json"
     failed = Diagnostic(Code.STATE_MISSING, "none", "make it")
-    assert emit(Report(ReportKind.PLAN, diagnostics=(failed,)), Form.TEXT, [Target(path)]) is Exit.ERROR
+    assert emit(Report(ReportKind.PLAN, diagnostics=(failed,)), Form.TEXT, [Target(path)], secrets=()) is Exit.ERROR
     assert json.loads(path.read_text())["diagnostics"][0]["code"] == "NYL-STATE-MISSING"
     assert list(tmp_path.iterdir()) == [path]
 
@@ -60,26 +60,26 @@ def test_a_plan_of_stages_writes_each_environment_a_report_without_the_errors_of
     failed = EnvironmentReport("us", diagnostics=(Diagnostic(Code.STATE_MISSING, "none", "make it"),))
     report = Report(ReportKind.PLAN, (EnvironmentReport("ap"), failed, EnvironmentReport("eu")))
     (tmp_path / "plan-ap.json").mkdir()
-    emit(report, Form.TEXT, [Target(tmp_path / "plan.json")], environ={"NYL_ACTION_PLAN_STAGES": "[]"})
+    emit(report, Form.TEXT, [Target(tmp_path / "plan.json")], environ={"NYL_ACTION_PLAN_STAGES": "[]"}, secrets=())
     us, eu = (json.loads((tmp_path / f"plan-{name}.json").read_text()) for name in ("us", "eu"))
     assert (us["exit"], eu["exit"], eu["environmentOrder"], eu["diagnostics"]) == (1, 0, ["eu"], [])
 
 
 def test_a_markdown_file_holds_the_report_as_a_comment(tmp_path: Path) -> None:
     path = tmp_path / "comment.md"
-    emit(reconciled(unit("a", Result.EXECUTED)), Form.TEXT, [Target(path, TargetForm.MARKDOWN)])
+    emit(reconciled(unit("a", Result.EXECUTED)), Form.TEXT, [Target(path, TargetForm.MARKDOWN)], secrets=())
     assert path.read_text().startswith("## Reconcile of `dev`: 1 executed\n")
 
 
 def test_a_report_file_is_replaced_whole(tmp_path: Path) -> None:
     path = tmp_path / "report.json"
     path.write_text("old" * 10_000)
-    emit(reconciled(unit("a")), Form.TEXT, [Target(path)])
+    emit(reconciled(unit("a")), Form.TEXT, [Target(path)], secrets=())
     assert json.loads(path.read_text())["kind"] == "ReconcileReport"
 
 
 def test_a_report_file_that_cannot_be_written_leaves_the_report_and_exits_1(tmp_path: Path, capsys: Captured) -> None:
-    ended = emit(reconciled(unit("a")), Form.JSON, [Target(tmp_path / "none" / "report.json")])
+    ended = emit(reconciled(unit("a")), Form.JSON, [Target(tmp_path / "none" / "report.json")], secrets=())
     document = json.loads(capsys.readouterr().out)
     assert (ended, document["exit"], document["diagnostics"][0]["code"]) == (1, 1, "NYL-REPORT-UNWRITABLE")
     assert document["environments"]["dev"]["units"]["a"]["result"] == "current"

@@ -23,7 +23,7 @@ def comment(urls: list[str], head: str = "a", exit: int = 0, **unit: Any) -> str
         "environments": {"pr-7": {"units": {"web": unit}}},
         "preview": {"commit": "a" * 40, "expiresAt": "2026-10-28T12:00:00.123456789Z", "links": links},
     }
-    mask = RunnerValues({"TF_VAR_key": "hunter22"}).mask
+    mask = RunnerValues({"TF_VAR_key": "hunter22"}, secrets=()).mask
     return deployment_comment("pr-7", report, RESULT, mask, head=head * 40, lacks_template=False)
 
 

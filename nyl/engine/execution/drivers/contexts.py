@@ -122,7 +122,9 @@ class DriverContexts(Struct, frozen=True):
             variables=admitted.variables,
             secrets=admitted.secrets,
             masker=tool_masker(admitted.secret_values, inherited, workspace.github_secrets(), [self.environment, unit]),
-            runner_values=RunnerValues(inherited, workspace.config.public_variables, [self.environment], secret_values),
+            runner_values=RunnerValues(
+                inherited, workspace.config.public_variables, [self.environment], secrets=secret_values
+            ),
             secret_variables=secret_variables,
             sink=sink,
             cancellation=workspace.cancellation,

@@ -146,6 +146,8 @@ class TeardownFacts(Struct, frozen=True):
     observed: ObservedUnit | None
     effect: LeavingEffect
     """Whether the unit is to be torn down, retained or released."""
+    review: ReviewDecision
+    """The result of checking the deletion against the plan that a person reviewed, and against newer commits."""
     teardown_recovery: RecoveryPolicy = RecoveryPolicy.MANUAL  # CONVERGE if the teardown is safe to repeat
     recovery: RecoveryPolicy = RecoveryPolicy.MANUAL  # CONVERGE if the execution is safe to repeat
     held: bool = False
@@ -157,8 +159,6 @@ class TeardownFacts(Struct, frozen=True):
     """The unit's recorded `approval`. A teardown is destructive, so every setting requires an approval for it."""
     unapproved_digest: str | None = None
     """The new change digest, if this run has planned the teardown and the digest differs from the approved one."""
-    review: ReviewDecision = ReviewDecision()
-    """The result of checking the deletion against the plan that a person reviewed, and against newer commits."""
     declared: bool = False
     """Whether the environment selects a unit of the same name and kind."""
     unproven: bool = False

@@ -8,11 +8,14 @@ from nyl.engine.rules.executions.older_scripts import may_be_migration, protecte
 from nyl.engine.rules.executions.run_rules import Candidate, RunRules, permit
 from nyl.engine.rules.plans.approvals import Approvals
 from nyl.engine.rules.plans.permissions import Consent
+from nyl.engine.rules.plans.reviewed_plan import ReviewDecision
 from nyl.state.model.documents import Attempts
 from tests.engine.builders import EARLIER, KEY, OTHER_KEY, desired, observed, receipt
 from tests.engine.rules.tables import table
 
-OLDER = Candidate("db", KEY, Decision(DecisionStatus.READY), safe=False, drift=None, goes_back=True)
+OLDER = Candidate(
+    "db", KEY, Decision(DecisionStatus.READY), safe=False, drift=None, goes_back=True, review=ReviewDecision()
+)
 DEPLOYED = observed(receipt=receipt())
 ATTEMPTED = Attempts(started=True, receipt_run=EARLIER, receipt_key=KEY)
 

@@ -8,6 +8,7 @@ from nyl.engine.rules.executions.decision import Decision, DecisionStatus
 from nyl.engine.rules.executions.older_secrets import OlderFile, older_file, with_hidden_losses
 from nyl.engine.rules.executions.run_rules import Candidate, RunRules, permit
 from nyl.engine.rules.plans.permissions import Consent
+from nyl.engine.rules.plans.reviewed_plan import ReviewDecision
 from nyl.project.sops_files import WHOLE_FILE, EncryptedValues
 from nyl.units.outcomes import ResourceAction, ResourceChange
 from tests.engine.builders import KEY, OTHER_KEY
@@ -15,7 +16,9 @@ from tests.engine.rules.tables import table
 
 PASSWORD = OlderFile("s.yaml", ("password",))
 UNKNOWN = OlderFile("s.yaml")
-OLDER = Candidate("db", KEY, Decision(DecisionStatus.READY), safe=True, drift=None, older_secrets=(PASSWORD,))
+OLDER = Candidate(
+    "db", KEY, Decision(DecisionStatus.READY), safe=True, drift=None, older_secrets=(PASSWORD,), review=ReviewDecision()
+)
 
 
 def file(time, **versions):

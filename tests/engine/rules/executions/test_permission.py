@@ -23,7 +23,7 @@ CURRENT, READY, DRIFTED = (
 AWAITING = DecisionStatus.AWAITING_APPROVAL
 AGAIN = Decision(DecisionStatus.READY, "uncertain", recovering=True)
 RETRY = Decision(DecisionStatus.READY, "the last execution failed and may be retried")
-PLAIN = Candidate("db", KEY, CURRENT, safe=True, drift=None, keyed=True)
+PLAIN = Candidate("db", KEY, CURRENT, safe=True, drift=None, keyed=True, review=ReviewDecision())
 UNSAFE = replace(PLAIN, safe=False)
 GONE = "the table is gone"
 DIGEST = "sha256:" + "d" * 64

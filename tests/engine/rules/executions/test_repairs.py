@@ -28,6 +28,7 @@ from nyl.engine.rules.executions.holds import describe_held_unit
 from nyl.engine.rules.executions.run_rules import Candidate, RunRules, permit, permit_unevaluated
 from nyl.engine.rules.plans.approvals import ApprovalSubject, approval_covers, approval_stop, missing_approval
 from nyl.engine.rules.plans.permissions import Consent
+from nyl.engine.rules.plans.reviewed_plan import ReviewDecision
 from nyl.project.resources import DriftRepair
 from nyl.project.units import ApprovalBinding, ApprovalPolicy
 from nyl.state.model.documents import (
@@ -191,7 +192,16 @@ def test_a_checkpoint_from_before_that_is_adopted_does_not_settle_it() -> None:
 # What it asks for
 
 
-CURRENT = Candidate("db", KEY, Decision(DecisionStatus.CURRENT), safe=True, drift=None, keyed=True, repair=REPAIR)
+CURRENT = Candidate(
+    "db",
+    KEY,
+    Decision(DecisionStatus.CURRENT),
+    safe=True,
+    drift=None,
+    keyed=True,
+    repair=REPAIR,
+    review=ReviewDecision(),
+)
 CHANGED = replace(CURRENT, decision=Decision(DecisionStatus.READY, "execution inputs changed"), keyed=False)
 AGAIN = replace(CHANGED, decision=Decision(DecisionStatus.READY, "uncertain", recovering=True))
 BLOCKED = Decision(DecisionStatus.BLOCKED, "net has no current receipt")

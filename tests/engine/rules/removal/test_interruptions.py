@@ -4,6 +4,7 @@ from nyl.core.structs import replace
 from nyl.engine.commands.recovery.changes import retry
 from nyl.engine.model.results import LeavingEffect
 from nyl.engine.model.stops import Cause
+from nyl.engine.rules.plans.reviewed_plan import ReviewDecision
 from nyl.engine.rules.recovery.takeover import take_over
 from nyl.engine.rules.removal.lifecycle import is_interrupted, without_teardown
 from nyl.engine.rules.removal.requested_teardowns import TeardownOptions, with_teardown_request
@@ -49,7 +50,9 @@ def test_a_previews_teardown_is_never_interrupted():
 
 @table("deletion", {"pending": OMISSION, "requested": REQUESTED, "started": STARTED})
 def test_an_interrupted_teardown_waits_despite_allow_teardown(deletion):
-    facts = TeardownFacts(deleting(deletion, interrupted=True), DEPLOYED, LeavingEffect.TEARDOWN)
+    facts = TeardownFacts(
+        deleting(deletion, interrupted=True), DEPLOYED, LeavingEffect.TEARDOWN, review=ReviewDecision()
+    )
     assert decide_teardown(facts, allow_teardown=True).cause is Cause.INTERRUPTED
 
 

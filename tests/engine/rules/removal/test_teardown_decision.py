@@ -43,7 +43,9 @@ WEB = ("web",)
 
 def facts(deletion: Deletion = OMISSION, condition: Condition | None = None, **fields: object) -> TeardownFacts:
     document = desired("cache", deletion=deletion)
-    plain = TeardownFacts(document, observed("cache", receipt(), condition), LeavingEffect.TEARDOWN)
+    plain = TeardownFacts(
+        document, observed("cache", receipt(), condition), LeavingEffect.TEARDOWN, review=ReviewDecision()
+    )
     return replace(plain, **fields)  # type: ignore[arg-type]
 
 

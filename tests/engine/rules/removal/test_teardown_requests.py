@@ -9,6 +9,7 @@ from nyl.engine.removal.teardowns.marking import mark_for_request
 from nyl.engine.rules.advice.next_steps import allowing_command
 from nyl.engine.rules.executions.holds import apply_hold
 from nyl.engine.rules.plans.confirmations import may_be_torn_down
+from nyl.engine.rules.plans.reviewed_plan import ReviewDecision
 from nyl.engine.rules.removal.declarations import RecordedDrivers
 from nyl.engine.rules.removal.lifecycle import after_removal, declared_kinds_in, is_requested_or_started
 from nyl.engine.rules.removal.requested_teardowns import (
@@ -235,7 +236,7 @@ SKIPPED = without_unproven_request(FAILED_SCRIPT, with_teardown_request(FAILED_S
 
 
 def test_a_skipped_script_waits_to_be_named_even_if_it_is_uncertain():
-    facts = TeardownFacts(SKIPPED, observed(condition=uncertain()), TEARDOWN, unproven=True)
+    facts = TeardownFacts(SKIPPED, observed(condition=uncertain()), TEARDOWN, unproven=True, review=ReviewDecision())
     assert decide_teardown(facts, allow_teardown=True).cause is Cause.NEVER_SUCCEEDED
 
 
