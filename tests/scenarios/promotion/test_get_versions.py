@@ -70,6 +70,16 @@ def test_a_pipe_gets_a_row_per_unit_and_a_column_per_stage(world):
     assert "did you mean" in world.nyl("get", "versions", "netwrk", exits=1).stderr
 
 
+@pytest.mark.linux
+def test_a_file_that_a_script_read_tells_versions_apart(world):
+    world.write("index.html", "1").write("publish.sh", "cat index.html")
+    world.unit("site", script="sh publish.sh", files=["publish.sh"], idempotent=True)
+    first = deployed(world).git("rev-parse", "HEAD")
+    edited = world.write("index.html", "2").commit()
+    world.reconcile("-e", "staging")
+    assert cells(world, "site") == [(edited[:8], None), (first[:8], "behind")]
+
+
 def test_a_run_with_unit_says_nothing_about_the_other_units(world):
     deployed(world).unit("network", idempotent=True, arguments=["v2"])
     service(world, "api", "1.1").commit()

@@ -115,7 +115,20 @@ def _is_equal(one: DeployedCell, other: DeployedCell, history: SourceHistory) ->
         return True
     first, second = one.document, other.document
     is_unchanged = first.source_commit in other.unchanged_at or second.source_commit in one.unchanged_at
-    return is_unchanged or (first.spec, first.inputs) == (second.spec, second.inputs) or _has_equal_sources(one, other)
+    has_equal_inputs = (first.spec, first.inputs) == (second.spec, second.inputs)
+    return is_unchanged or (has_equal_inputs and _has_equal_reads(one, other)) or _has_equal_sources(one, other)
+
+
+def _has_equal_reads(one: DeployedCell, other: DeployedCell) -> bool:
+    """Compare the files outside `spec.files` that both have read. A provisioner may have run in only one of them."""
+    assert one.cell.receipt is not None
+    assert other.cell.receipt is not None
+    first, second = one.cell.receipt.reads, other.cell.receipt.reads
+    shared = first.keys() & second.keys()
+    # A pattern such as `site/**` has no blob ID. If both have read all its matches, an added file is a difference too.
+    if any(not first[path] for path in shared):
+        return first == second
+    return all(first[path] == second[path] for path in shared)
 
 
 def _has_equal_sources(one: DeployedCell, other: DeployedCell) -> bool:

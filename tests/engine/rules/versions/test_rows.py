@@ -28,7 +28,7 @@ def deployed(stage, origin, values, *, current_at=None, spec=None, files=(), bui
     build = BuildOrigin(built_in, frozenset(facts.get("built_from", origin)))
     document = desired(source_commit=origin, spec={"of": spec or name}, inputs=inputs)
     record = override and EnvironmentRecord(name, override.source_commit, ("db",), {}, override=override)
-    result = observed("db", receipt(finished_at=facts.get("at", NOW)))
+    result = observed("db", receipt(finished_at=facts.get("at", NOW), reads=facts.get("reads", {})))
     state = replace(snapshot((document, result), environment_record=record), environment=name)
     cell = UnitCell(state, "db", frozenset(facts.get("marks", ())), document, current_at)
     return DeployedCell(
@@ -67,6 +67,13 @@ def texts(*stages):
         "current only before the other's change": (ran("b", current_at="c"), ran("a", current_at="a"), False),
         "unchanged up to the other's commit": (ran("b"), ran("a", unchanged_at="b"), True),
         "a revert": (ran("c", spec="same"), ran("a", spec="same"), True),
+        "a changed read": (ran("b", spec="same", reads={"x": "2"}), ran("a", spec="same", reads={"x": "1"}), False),
+        "a read that only one has": (ran("c", spec="same"), ran("a", spec="same", reads={"x": "1"}), True),
+        "a new match of a pattern": (
+            ran("b", spec="same", reads={"*.sql": "", "1.sql": "1", "2.sql": "1"}),
+            ran("a", spec="same", reads={"*.sql": "", "1.sql": "1"}),
+            False,
+        ),
         "two pinned tags": (ran("a", "web:2"), ran("a", "web:1"), False),
         "two registries": (ran("a", "eu.example.com/web:1"), ran("a", "us.example.com/web:1"), True),
         "a changed file": (ran("a", files=["main=2"]), ran("a", files=["main=1"]), False),
