@@ -2,10 +2,15 @@
 
 import pytest
 
+from nyl.project.scaffold.workflow_check import LOCAL_ACTION
 from scripts.benchmarks.checkouts import Checkout
+from scripts.benchmarks.guards import InstalledHosting
 from scripts.benchmarks.replay import Period, Recording
 from scripts.benchmarks.workflow_counts import plans_in_a_row
+from tests.support.actions.runner import ACTION
 from tests.support.environment import clean_environment, nyl_executable
+from tests.support.servers.git_host import serve_git_host
+from tests.support.worlds.world import World
 
 
 @pytest.mark.parametrize(
@@ -39,3 +44,16 @@ def test_each_replayed_week_refers_to_its_own_commits_and_continues_the_sequence
     commits = checkout.git_output("-C", "../remote.git", "rev-list", "--reverse", "main").split()
     records = [checkout.git_output("-C", "../remote.git", "show", f"{commit}:record") for commit in commits[1:]]
     assert records == [f"sequence: {number}\nread: {parent}\n" for number, parent in enumerate(commits[:6], 2)]
+
+
+def test_a_hosted_job_runs_the_given_installation_in_a_shallow_clone(tmp_path):
+    world = World(tmp_path)
+    world.write("other-nyl.sh", '#!/bin/sh\necho "$* in a shallow clone: $(git rev-parse --is-shallow-repository)"\n')
+    for name in ("action.yml", "scripts/action_digest.py"):
+        world.write(f"{LOCAL_ACTION}/{name}", (ACTION / name).read_text())
+    world.commit()
+
+    with serve_git_host(world) as host:
+        step = InstalledHosting(host, nyl=world.root / "other-nyl.sh").run_action(command="status")
+
+    assert step.step("run").text == "action run in a shallow clone: true"

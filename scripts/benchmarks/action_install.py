@@ -9,7 +9,6 @@ and the third-party actions, such as the checkout.
 """
 
 import os
-import resource
 import shutil
 import subprocess
 import sys
@@ -18,7 +17,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from scripts.benchmarks.installs import ROOT
-from scripts.benchmarks.measure import Sample, middle
+from scripts.benchmarks.measure import Sample, child_cpu, middle
 from scripts.benchmarks.rows import Bench, Row
 from tests.support.actions.events import Event, pull_request
 from tests.support.servers.git_host import GitHost, serve_git_host
@@ -76,11 +75,11 @@ class _PullRequestJob:
         world.git("checkout", "--detach", self._event.sha, cwd=runner.workspace)
         self._host.github.comments.clear()
 
-        cpu = _child_cpu()
+        cpu = child_cpu()
         started = time.monotonic()
         subprocess.run(["tar", "-xzf", self._archive], cwd=action, check=True)
         job = runner.run_job(runner.workspace / ".github/workflows/nyl-plan.yml", "plan", token=TOKEN)
-        sample = Sample(time.monotonic() - started, 0, _child_cpu() - cpu)
+        sample = Sample(time.monotonic() - started, 0, child_cpu() - cpu)
 
         if job.failed or not self._host.github.comments:
             sys.exit(f"the pull request's job did not post its plan\n{job.text}")
@@ -124,8 +123,3 @@ def _path_with_tofu(world: World) -> str:
     directory.mkdir()
     (directory / "tofu").symlink_to(tofu)
     return f"{directory}{os.pathsep}{os.defpath}"
-
-
-def _child_cpu() -> float:
-    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return usage.ru_utime + usage.ru_stime

@@ -1,5 +1,6 @@
 """Timing programs: wall seconds, CPU seconds and peak memory."""
 
+import resource
 import statistics
 import subprocess
 import sys
@@ -62,6 +63,12 @@ class Program:
         if exit_code not in self.exits:
             sys.exit(f"{' '.join(self.argv)}: exit {exit_code:.0f}\n{message}")
         return Sample(seconds, kibibytes / 1024, cpu)
+
+
+def child_cpu() -> float:
+    """Return the user and system seconds of all child processes that have ended."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
 
 
 def in_turns(one: Program, other: Program, rounds: int) -> tuple[Sample, Sample]:
