@@ -80,6 +80,25 @@ def test_a_file_that_a_script_read_tells_versions_apart(world):
     assert cells(world, "site") == [(edited[:8], None), (first[:8], "behind")]
 
 
+@pytest.mark.parametrize("files", [["sql/**"], pytest.param(["migrate.sh"], marks=pytest.mark.linux)])
+def test_an_added_file_is_a_new_version(world, files):
+    world.write("sql/1.sql", "1").write("migrate.sh", "cat sql/*")
+    world.unit("migrate", script="sh migrate.sh", files=files, idempotent=True)
+    first = deployed(world).git("rev-parse", "HEAD")
+    added = world.write("sql/2.sql", "2").commit()
+    world.reconcile("-e", "staging")
+    assert cells(world, "migrate") == [(added[:8], None), (first[:8], "behind")]
+
+
+@pytest.mark.parametrize("glob", ["conf/%s/*", "conf/%s/app.conf"])
+def test_the_files_of_a_new_environment_are_no_new_version(world, glob):
+    world.write("conf/staging/app.conf", "1").write("conf/prod/app.conf", "2")
+    deployed(world.unit("app", files=[glob % "{{ environment.metadata.name }}"], idempotent=True))
+    world.write("conf/qa/app.conf", "3").environment("qa").initialise("qa")
+    world.reconcile("-e", "qa")
+    assert [cell["number"] for cell in rows(world, "app")["app"].values()] == [1, 1, 1]
+
+
 def test_a_run_with_unit_says_nothing_about_the_other_units(world):
     deployed(world).unit("network", idempotent=True, arguments=["v2"])
     service(world, "api", "1.1").commit()

@@ -5,6 +5,7 @@ value of the Environment that this document mentions. Only first parents are sea
 as one commit. A result never becomes outdated, and is cached.
 """
 
+import os
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -52,12 +53,15 @@ class ChangeSearch(Struct, frozen=True):
     """The `reads` of the unit's receipt."""
     ignores_values: bool = False
     """Whether an edit of the Environment's values is no change."""
+    later_paths: tuple[str, ...] = ()
+    """Files that `document` cannot list, such as a later migration. Adding one is a change."""
 
     @property
     def key(self) -> str:
         """Identifies the search. The execution key stands for the input files."""
-        reads = sha256("\0".join(self.reads).encode()).hexdigest() if self.reads else ""
-        key = f"{self.commit} {self.environments[0]} {self.document.unit.name} {self.document.execution_key} {reads}"
+        names = [*self.reads, *(f"+{path}" for path in self.later_paths)]
+        files = sha256(os.fsencode("\0".join(names))).hexdigest() if names else ""
+        key = f"{self.commit} {self.environments[0]} {self.document.unit.name} {self.document.execution_key} {files}"
         return f"{key} without values" if self.ignores_values else key
 
 
@@ -103,7 +107,7 @@ class _Searcher:
         self._edits: dict[str, DeclarationEdit] = {}
 
     def run(self, searches: Mapping[str, ChangeSearch]) -> dict[str, LastChange]:
-        paths = {key: _input_paths(search, self._project.folder) for key, search in searches.items()}
+        paths = {key: input_paths(each.document, each.reads, self._project.folder) for key, each in searches.items()}
         # Usually the deployed commit itself has changed the unit, and the commits before it need not be compared.
         self._read_files({search.commit for search in searches.values()})
         starts = {
@@ -150,12 +154,18 @@ class _Searcher:
         for commit in self._window(search.commit):
             if commit not in self._files or not self._files[commit].keys().isdisjoint(paths):
                 break
+            if self._adds_later_path(commit, search):
+                break
             commits.append(commit)
         if self._deleted.keys().isdisjoint(commits):
             return commits
         # The state does not list a deleted file, so the unit's globs decide whether it was an input.
         globs = _compiled(tuple(self._globs(search)))
         return list(takewhile(lambda commit: not any(map(globs.match_file, self._deleted.get(commit, ()))), commits))
+
+    def _adds_later_path(self, commit: str, search: ChangeSearch) -> bool:
+        files = self._files[commit]
+        return any(files[path].old is None for path in search.later_paths if path in files)
 
     def _globs(self, search: ChangeSearch) -> Iterator[str]:
         yield from (f"/{pattern}" for pattern, blob in search.reads.items() if not blob)
@@ -268,12 +278,12 @@ def _own_sources(document: DesiredUnit) -> set[str]:
     return {MAIN, *(field for field, source in sources if source.commit == document.source_commit)}
 
 
-def _input_paths(search: ChangeSearch, folder: str) -> set[str]:
+def input_paths(document: DesiredUnit, reads: Iterable[str], folder: str) -> set[str]:
     """Return the paths, from the repository root, of the unit's input files and of the files that it read."""
-    sources = _own_sources(search.document)
-    names = (file.path for file in search.document.inputs.files if file.source in sources and not file.unused)
+    sources = _own_sources(document)
+    names = (file.path for file in document.inputs.files if file.source in sources and not file.unused)
     prefix = f"{folder}/" if folder else ""
-    return {*search.reads, *(name[1:] if name.startswith("/") else prefix + name for name in names)}
+    return {*reads, *(name[1:] if name.startswith("/") else prefix + name for name in names)}
 
 
 @cache

@@ -4,36 +4,44 @@ A reconcile with nothing to do records no commit. After an edit of `dev.tfvars`,
 that production is still up to date.
 """
 
-from collections.abc import Mapping
+import posixpath
+from collections.abc import Iterable
 
-from nyl.engine.prepare.history.last_changes import ChangeSearch, last_changes, names_in_history
+from nyl.engine.prepare.history.last_changes import ChangeSearch, input_paths, last_changes, names_in_history
 from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.rules.versions.equality import Comparison, DeployedCell
 from nyl.engine.rules.versions.release_values import release_fields
 from nyl.git.origins import DeployedHistory
-from nyl.state.model.documents import DesiredUnit
-from nyl.state.model.snapshot import StateSnapshot
-
-type LaterCommit = tuple[StateSnapshot, DesiredUnit, str]
-"""A state, one of its units' last success, and a commit that contains the deployed one."""
+lazy from nyl.engine.prepare.environments.environment_files import is_counterpart
 
 
-def unchanged_units[KeyT](
-    workspace: Workspace, history: DeployedHistory, questions: Mapping[KeyT, LaterCommit]
-) -> set[KeyT]:
-    """Return the keys of the units that no commit up to the later one has changed. Their builders are not searched."""
+def unchanged_units(workspace: Workspace, history: DeployedHistory, pairs: Iterable[Comparison]) -> list[Comparison]:
+    """Return the pairs between whose commits the older unit has not changed. Its builders are not searched."""
+    folder = workspace.worktree.folder
     # Any file may matter to a unit with a fingerprint.
-    searches = {key: _search(*each) for key, each in questions.items() if each[1].inputs.fingerprint is None}
+    searches = {pair: _search(*pair, folder) for pair in pairs if pair[0].document.inputs.fingerprint is None}
     changes = last_changes(workspace, history, {search.key: search for search in searches.values()})
-    return {
-        key
-        for key, search in searches.items()
+    return [
+        pair
+        for pair, search in searches.items()
         if search.key in changes and history.contains(search.document.source_commit, changes[search.key].commit)
-    }
+    ]
 
 
-def _search(snapshot: StateSnapshot, document: DesiredUnit, commit: str) -> ChangeSearch:
-    receipt = snapshot.observed[document.unit.name].receipt
-    assert receipt is not None
+def _search(older: DeployedCell, newer: DeployedCell, folder: str) -> ChangeSearch:
     # dev may still run the tag that staging pins, although its Environment has a newer one. Tags are compared directly.
-    ignores_values = bool(release_fields([document]))
-    return ChangeSearch(commit, names_in_history(snapshot), document, receipt.reads, ignores_values)
+    ignores_values = bool(release_fields([older.document]))
+    names = names_in_history(older.cell.snapshot)
+    later_paths = _later_paths(older, newer, folder)
+    return ChangeSearch(newer.document.source_commit, names, older.document, older.reads, ignores_values, later_paths)
+
+
+def _later_paths(older: DeployedCell, newer: DeployedCell, folder: str) -> tuple[str, ...]:
+    """Return the files that only the newer deployment uses, such as `sql/002.sql`, except its environment's own.
+
+    Its spec names some of those, such as `qa.tfvars`. For `envs/qa/main.tf`, the older one has `envs/prod/main.tf`.
+    """
+    known = input_paths(older.document, older.reads, folder)
+    added = input_paths(newer.document, newer.reads, folder) - known
+    unnamed = (path for path in sorted(added) if posixpath.basename(path) not in str(newer.document.spec))
+    return tuple(path for path in unnamed if not is_counterpart(path, newer.environment, older.environment, known))

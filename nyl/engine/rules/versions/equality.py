@@ -12,6 +12,7 @@ Two environments' builds of an image have different digests. They agree if their
 has run again, if the same commits had last changed them. That also holds for a build that was promoted.
 """
 
+import posixpath
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import permutations
@@ -68,9 +69,17 @@ class DeployedCell(Struct, frozen=True, eq=False):
         """The environment's name."""
         return self.cell.snapshot.environment
 
+    @property
+    def reads(self) -> Mapping[str, str]:
+        """The files that the unit read outside `spec.files`, with their blob IDs. A pattern has none."""
+        assert self.cell.receipt is not None
+        return self.cell.receipt.reads
+
 
 type Group = Sequence[DeployedCell]
 """The deployments of one version."""
+type Comparison = tuple[DeployedCell, DeployedCell]
+"""Two deployments of a unit. The commit of the second one contains that of the first."""
 
 
 def group_versions(deployments: Sequence[DeployedCell], history: SourceHistory) -> list[Group]:
@@ -95,8 +104,8 @@ def group_versions(deployments: Sequence[DeployedCell], history: SourceHistory) 
     return [*groups]
 
 
-def open_comparisons(deployments: Sequence[DeployedCell], history: SourceHistory) -> Iterator[tuple[DeployedCell, str]]:
-    """Yield a deployment and another one's later commit, if they are equal unless the unit has changed in between."""
+def open_comparisons(deployments: Sequence[DeployedCell], history: SourceHistory) -> Iterator[Comparison]:
+    """Yield the deployments that are equal unless the unit has changed between their commits."""
     if len({each.origin for each in deployments}) < 2:
         return
     for older, newer in permutations(deployments, 2):
@@ -105,7 +114,7 @@ def open_comparisons(deployments: Sequence[DeployedCell], history: SourceHistory
             continue
         # The ancestry comes last, because it walks the history once for each deployed commit.
         if not _is_equal(older, newer, history) and history.contains(commit, older.document.source_commit):
-            yield older, commit
+            yield older, newer
 
 
 def _is_equal(one: DeployedCell, other: DeployedCell, history: SourceHistory) -> bool:
@@ -121,14 +130,21 @@ def _is_equal(one: DeployedCell, other: DeployedCell, history: SourceHistory) ->
 
 def _has_equal_reads(one: DeployedCell, other: DeployedCell) -> bool:
     """Compare the files outside `spec.files` that both have read. A provisioner may have run in only one of them."""
-    assert one.cell.receipt is not None
-    assert other.cell.receipt is not None
-    first, second = one.cell.receipt.reads, other.cell.receipt.reads
-    shared = first.keys() & second.keys()
-    # A pattern such as `site/**` has no blob ID. If both have read all its matches, an added file is a difference too.
-    if any(not first[path] for path in shared):
-        return first == second
-    return all(first[path] == second[path] for path in shared)
+    shared = one.reads.keys() & other.reads.keys()
+    if any(one.reads[path] != other.reads[path] for path in shared):
+        return False
+    # If both have read every match of `site/**`, a page that only one has read was added or deleted.
+    patterns = [path for path in shared if not one.reads[path]]
+    unshared = one.reads.keys() ^ other.reads.keys()
+    return not any(_matches(path, pattern) for path in unshared for pattern in patterns)
+
+
+def _matches(path: str, pattern: str) -> bool:
+    """Match `dir/**` or `dir/*.suffix`. Unlike in a glob, no other character is special."""
+    directory, name = posixpath.split(pattern)
+    if name == "**":
+        return f"/{path}".startswith(posixpath.join("/", directory, ""))
+    return posixpath.dirname(path) == directory and path.endswith(name.removeprefix("*"))
 
 
 def _has_equal_sources(one: DeployedCell, other: DeployedCell) -> bool:

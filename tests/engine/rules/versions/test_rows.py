@@ -74,6 +74,11 @@ def texts(*stages):
             ran("a", spec="same", reads={"*.sql": "", "1.sql": "1"}),
             False,
         ),
+        "each stage's own read": (
+            ran("c", spec="same", reads={"sql/**": "", "dev.conf": "1"}),
+            ran("a", spec="same", reads={"sql/**": "", "prod.conf": "2"}),
+            True,
+        ),
         "two pinned tags": (ran("a", "web:2"), ran("a", "web:1"), False),
         "two registries": (ran("a", "eu.example.com/web:1"), ran("a", "us.example.com/web:1"), True),
         "a changed file": (ran("a", files=["main=2"]), ran("a", files=["main=1"]), False),
