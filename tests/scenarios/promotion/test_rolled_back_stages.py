@@ -215,6 +215,15 @@ def test_the_end_of_a_pause_passes_the_rollback_of_the_same_release(staged: Worl
     assert staged.ran() == ["cart"]
 
 
+def test_a_commit_from_before_the_fix_passes_a_rolled_back_stage_only_with_source(staged: World) -> None:
+    roll_back_staging(staged)
+    with_bug = staged.clone("with-bug", "--depth=1")
+    bug = staged.git("rev-parse", "HEAD")
+    release(staged.forget(), "fix")
+    stop = stop_of(staged.reconcile("-e", "prod", "--end-rollback", exits=2, cwd=with_bug))
+    assert (staged.ran(), commands_in(stop)[-1]) == ([], ["reconcile", "-e", "prod", "--source", bug[:12]])
+
+
 @pytest.mark.long
 def test_a_freeze_names_the_rollback_and_its_command_passes_both(staged: World) -> None:
     roll_back_staging(staged)

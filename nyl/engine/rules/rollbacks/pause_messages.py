@@ -9,9 +9,11 @@ text, which JSON uses. It may have another text `for_people`, and a third for a 
 
 from collections.abc import Iterable, Sequence
 
+from msgspec import Struct
+
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
-from nyl.core.sentences import CommandLine, Phrase, Sentence, command
+from nyl.core.sentences import Clauses, CommandLine, Phrase, Sentence, command
 from nyl.core.text import enumerated
 from nyl.engine.rules.advice.repeat_commands import rollback_range
 from nyl.engine.rules.executions.rollback_holds import is_rolled_back_unit
@@ -22,6 +24,14 @@ from nyl.state.model.documents import DesiredUnit, Pause
 APPROVE_JOB = Phrase("end the pause as that job's summary explains")
 RERUN_JOBS = Phrase("choose `Re-run all jobs`")
 """How to plan again in a workflow. The report of a rollback rewords this, because a rollback must be started again."""
+
+
+class PossibleFix(Struct, frozen=True):
+    """A newer commit of the branch that changes some `units` of a rolled-back release, or that is invalid."""
+
+    commit: str
+    units: tuple[str, ...]
+    is_valid: bool
 
 
 class PausedRun(NylError):
@@ -98,6 +108,22 @@ def overtaken_error(environment: str, planned_against: str, deployed: str) -> Ny
         f"{environment} was at commit {planned_against[:12]} when this run was planned, but {deployed[:12]} has been "
         "deployed since. This run made no changes.",
         Sentence("if you still want to replace that commit, ", RERUN_JOBS, " and review the new plan"),
+        environment=environment,
+    )
+
+
+def outdated_end_error(environment: str, commit: str, newer: PossibleFix, retry: CommandLine) -> NylError:
+    """Build the error of a run that would end a rollback with `commit`. `retry` has --end-rollback."""
+    reason = f"changes {enumerated(newer.units)}" if newer.is_valid else "is invalid"
+    chosen = command("reconcile", environment, source=commit[:12], no_destroy=True)
+    return NylError(
+        Code.SOURCE_SUPERSEDED,
+        f"{commit[:12]} may lack the fix for the rollback of {environment}, because the newer commit "
+        f"{newer.commit[:12]} {reason}. This run made no changes there.",
+        Clauses(
+            Sentence("run `git pull`, then ", retry, " (in CI, run the newest commit's job)"),
+            Sentence("if this commit has the fix, run ", chosen),
+        ),
         environment=environment,
     )
 
