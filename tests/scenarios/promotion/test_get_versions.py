@@ -82,10 +82,10 @@ def test_a_file_that_a_script_read_tells_versions_apart(world):
 
 @pytest.mark.parametrize("files", [["sql/**"], pytest.param(["migrate.sh"], marks=pytest.mark.linux)])
 def test_an_added_file_is_a_new_version(world, files):
-    world.write("sql/1.sql", "1").write("migrate.sh", "cat sql/*")
-    world.unit("migrate", script="sh migrate.sh", files=files, idempotent=True)
+    world.write("sql/1/up.sql", "1").write("migrate.sh", "cat sql/*/up.sql")
+    world.unit("migrate", script="sh migrate.sh sql/*/up.sql", files=files, idempotent=True)
     first = deployed(world).git("rev-parse", "HEAD")
-    added = world.write("sql/2.sql", "2").commit()
+    added = world.write("sql/2/up.sql", "2").commit()
     world.reconcile("-e", "staging")
     assert cells(world, "migrate") == [(added[:8], None), (first[:8], "behind")]
 

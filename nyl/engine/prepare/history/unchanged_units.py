@@ -4,7 +4,6 @@ A reconcile with nothing to do records no commit. After an edit of `dev.tfvars`,
 that production is still up to date.
 """
 
-import posixpath
 from collections.abc import Iterable
 
 from nyl.engine.prepare.history.last_changes import ChangeSearch, input_paths, last_changes, names_in_history
@@ -12,6 +11,7 @@ from nyl.engine.prepare.repository.workspace import Workspace
 from nyl.engine.rules.versions.equality import Comparison, DeployedCell
 from nyl.engine.rules.versions.release_values import release_fields
 from nyl.git.origins import DeployedHistory
+from nyl.state.model.documents import Data
 lazy from nyl.engine.prepare.environments.environment_files import is_counterpart
 
 
@@ -43,5 +43,12 @@ def _later_paths(older: DeployedCell, newer: DeployedCell, folder: str) -> tuple
     """
     known = input_paths(older.document, older.reads, folder)
     added = input_paths(newer.document, newer.reads, folder) - known
-    unnamed = (path for path in sorted(added) if posixpath.basename(path) not in str(newer.document.spec))
+    unnamed = (path for path in sorted(added) if not _is_named(path, newer.document.spec))
     return tuple(path for path in unnamed if not is_counterpart(path, newer.environment, older.environment, known))
+
+
+def _is_named(path: str, spec: Data) -> bool:
+    """Return whether a whole string of a spec is the end of a path, as in `varFiles: [qa.tfvars]`."""
+    text = str(spec)
+    parts = path.split("/")
+    return any(repr("/".join(parts[start:])) in text for start in range(len(parts)))
