@@ -9,7 +9,7 @@ stops the job of an older commit. Such a late job therefore also reads its own e
 Only a run with changes reads these states.
 """
 
-from collections.abc import Set
+from collections.abc import Mapping, Set
 from functools import cached_property
 
 from msgspec import Struct
@@ -17,6 +17,7 @@ from msgspec import Struct
 from nyl.core.diagnostics import Diagnostic, NylError
 from nyl.engine.model.unit_graph import cycle_of
 from nyl.engine.prepare.environments.environment import PreparedEnvironment
+from nyl.engine.prepare.environments.read_files import reads_at, runs_for_reads
 from nyl.engine.prepare.history.unit_versions import UnitVersions
 from nyl.engine.prepare.repository.remotes import SourceRemote
 from nyl.engine.prepare.repository.workspace import Workspace
@@ -161,7 +162,16 @@ class _Check(Struct, frozen=True, dict=True):
         versions = UnitVersions(workspace, prepared.name)
         if unit not in versions.units_at(commit):
             return False
-        return versions.version(unit, commit) == versions.version(unit, prepared.source.commit)
+        if versions.version(unit, commit) != versions.version(unit, prepared.source.commit):
+            return False
+        return self._reads_at(commit, unit) == self._reads_at(prepared.source.commit, unit)
+
+    def _reads_at(self, commit: str, unit: str) -> Mapping[str, str]:
+        """Return the blob IDs of the files outside `spec.files` whose edits run a unit."""
+        receipt = self.ledger.receipt_of(unit)
+        if receipt is None or not receipt.reads or not runs_for_reads(self.own.prepared.units[unit]):
+            return {}
+        return reads_at(receipt.reads, self.states.workspace.content(commit).entries)
 
 
 def _repeats_execution(name: str, resolver: Resolver) -> bool:

@@ -224,6 +224,26 @@ def test_a_commit_from_before_the_fix_passes_a_rolled_back_stage_only_with_sourc
     assert (staged.ran(), commands_in(stop)[-1]) == ([], ["reconcile", "-e", "prod", "--source", bug[:12]])
 
 
+@pytest.mark.linux
+def test_a_late_job_stops_if_the_bug_is_in_a_file_that_the_script_only_read(world: World) -> None:
+    world.write("page.html", "good").write("publish.sh", "cat page.html")
+    deployed(world.unit("site", script="sh publish.sh", files=["publish.sh"], idempotent=True), "staging", "prod")
+    world.write("page.html", "bug").commit()
+    with_bug = world.clone("with-bug", "--depth=1")
+    world.reconcile("-e", "staging")
+    world.nyl("rollback", "-e", "staging", "--unit", "site", "--yes")
+    world.write("page.html", "fix").commit()
+    with_fix = world.clone("with-fix", "--depth=1")
+    world.nyl("resume", "-e", "staging", "--unit", "site")
+    world.write("page.html", "later edit").commit()
+
+    stop_of(world.reconcile("-e", "staging", exits=2, cwd=with_bug))
+    world.reconcile("-e", "staging", cwd=with_fix)
+    stop_of(world.reconcile("-e", "prod", exits=2, cwd=with_bug))
+    world.forget().reconcile("-e", "prod", cwd=with_fix)
+    assert world.ran() == ["site"]
+
+
 @pytest.mark.long
 def test_a_freeze_names_the_rollback_and_its_command_passes_both(staged: World) -> None:
     roll_back_staging(staged)

@@ -115,7 +115,7 @@ def overtaken_error(environment: str, planned_against: str, deployed: str) -> Ny
 def outdated_end_error(environment: str, commit: str, newer: PossibleFix, retry: CommandLine) -> NylError:
     """Build the error of a run that would end a rollback with `commit`. `retry` has --end-rollback."""
     reason = f"changes {enumerated(newer.units)}" if newer.is_valid else "is invalid"
-    chosen = command("reconcile", environment, source=commit[:12], no_destroy=True)
+    chosen = command("reconcile", environment, source=commit[:12], unit=retry.values("unit"), no_destroy=True)
     return NylError(
         Code.SOURCE_SUPERSEDED,
         f"{commit[:12]} may lack the fix for the rollback of {environment}, because the newer commit "
