@@ -5,23 +5,14 @@ that file must not run the unit in `dev`, because the same unit deploys it in `p
 """
 
 import posixpath
-import re
 from collections.abc import Collection, Set
 from functools import cached_property
 
 from nyl.engine.prepare.history.unit_versions import UnitVersions
 from nyl.engine.prepare.repository.content import CommitContent
 from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.rules.executions.counterparts import is_counterpart
 from nyl.project.units import RenderedUnit
-
-
-def is_counterpart(path: str, other: str, environment: str, opened: Set[str]) -> bool:
-    """Return whether `path` is named after `other`, and an `opened` file is named alike after `environment`."""
-    other_name = re.compile(rf"(?<![a-z0-9]){re.escape(other)}(?![a-z0-9])")
-    # `prod-eu` probably uses the values of `prod` as its base.
-    if other_name.search(environment) or not other_name.search(path):
-        return False
-    return other_name.sub(environment, path) in opened
 
 
 class EnvironmentFiles:

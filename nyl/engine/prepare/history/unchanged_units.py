@@ -8,11 +8,11 @@ from collections.abc import Iterable
 
 from nyl.engine.prepare.history.last_changes import ChangeSearch, input_paths, last_changes, names_in_history
 from nyl.engine.prepare.repository.workspace import Workspace
+from nyl.engine.rules.executions.counterparts import is_counterpart
 from nyl.engine.rules.versions.equality import Comparison, DeployedCell
 from nyl.engine.rules.versions.release_values import release_fields
 from nyl.git.origins import DeployedHistory
 from nyl.state.model.documents import Data
-lazy from nyl.engine.prepare.environments.environment_files import is_counterpart
 
 
 def unchanged_units(workspace: Workspace, history: DeployedHistory, pairs: Iterable[Comparison]) -> list[Comparison]:
