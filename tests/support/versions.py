@@ -17,7 +17,7 @@ COMMITS = {
     "0.12.0": "2854bf99197018bb39cfd106a36d39621d7396b4",
     "0.13.0": "2c7517cd30181dedd9ea5e16b779a082668530d5",
     "0.14.0": "508547c4b05ca8012ff313610a9f240225077cf7",
-    "0.15.0": "8260d5627063a31fd6b8a23cf996059af5196062",
+    "0.15.0": "1c20192c717511f64f9f32372ab88fbc0cebdd32",
 }
 RELEASES = tuple(COMMITS)
 """The versions, oldest first."""
